@@ -16,7 +16,7 @@ pub(crate) mod leader_contact;
 pub(crate) mod majority_contact;
 pub(crate) mod membership;
 pub(crate) mod propose;
-mod proposer;
+pub(crate) mod proposer;
 pub(crate) mod replica;
 pub(crate) mod requests;
 pub(crate) mod status;

@@ -18,7 +18,7 @@
 //! state machine and the `transport`, and lists what works around openraft. `election` decides when a
 //! replica campaigns, `recovery` what it may do after it has lost data, `read` what a fresh read waits
 //! for. `fitness` decides which replicas can do a leader's work. `clock` compares
-//! this node's clock with those of the others.
+//! this node's clock with those of the others, and `compare` the states of a group's replicas.
 //!
 //! Holds: no other crate uses openraft's types. A write is acknowledged only when a majority has synced
 //! it. A replica is fenced if its log lost acknowledged entries, or if it had left the group: it does not
@@ -28,6 +28,7 @@
 
 mod adapter;
 mod clock;
+mod compare;
 mod election;
 mod fitness;
 mod group;
@@ -45,11 +46,13 @@ mod timing;
 mod transport;
 
 pub use clock::{AgreedClock, CLOCK_TOLERANCE, SteadyClock, TimeUncertain};
+pub use compare::{Comparison, Digest, SavedState, hash_of_part};
 pub use fitness::condition::Fitness;
 pub use fitness::monitor::Findings;
 pub use group::Group;
 pub use group::membership::MembershipError;
 pub use group::propose::{AppliedEntry, Proposal, ProposeError};
+pub use group::proposer::Pause;
 pub use group::status::GroupStatus;
 pub use groups::load::{LoadError, LogLoader};
 pub use groups::recover::{LogEnd, LogHistory};
@@ -58,6 +61,6 @@ pub use open_error::{DamagedEntry, OpenError};
 pub use options::{GroupOptions, Options, ReportedClock, Timing};
 pub use read::{CommittedEntry, Page, ReadBarrierError, ReadError};
 pub use recovery::repair::RepairCounts;
-pub use state_machine::{Payload, RestoreError, StateMachine, UnknownCommand};
+pub use state_machine::{EntryId, Payload, RestoreError, StateMachine, UnknownCommand};
 pub use thalweg_storage::Fence;
 pub use transport::{CatchUpCounts, Connector, PeerRecord, Run, RunKeeper, TcpConnector, look_up, named_sender};

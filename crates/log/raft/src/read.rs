@@ -7,9 +7,9 @@ use std::io;
 
 use thalweg_storage::{GroupLog, LogEntry};
 
-use crate::Payload;
 use crate::adapter::codec;
 use crate::log_io::{read_entries, read_entries_at};
+use crate::{Payload, compare};
 
 /// A committed command and its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct CommittedEntry {
 /// Some committed commands, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// The commands; entries of Raft's own (blank, membership) are left out.
+    /// The commands; entries of Raft's own (blank, membership, marker) are left out.
     pub entries: Vec<CommittedEntry>,
     /// Where to continue: all entries below were read.
     pub next_index: u64,
@@ -87,7 +87,8 @@ pub(crate) async fn read_at(log: &GroupLog, indexes: &[u64], applied: u64, max_b
 /// `None` for an entry of Raft's own.
 fn committed(entry: LogEntry) -> Option<CommittedEntry> {
     let (index, term) = (entry.index, entry.term);
-    codec::command_of(entry).map(|payload| CommittedEntry { index, term, payload })
+    let command = codec::command_of(entry).filter(|payload| !compare::is_marker(payload));
+    command.map(|payload| CommittedEntry { index, term, payload })
 }
 
 /// Extracts the storage error from the I/O error that wraps it.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::compare::Digest;
+
 /// One command. The state machine defines the head (at most 64 KiB). The body is opaque bytes that are
 /// never copied between socket and disk.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -26,6 +28,15 @@ impl fmt::Display for Payload {
     }
 }
 
+/// The place of an entry in a group's history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EntryId {
+    /// The term in which it was proposed.
+    pub term: u64,
+    /// Its index in the log.
+    pub index: u64,
+}
+
 /// The replicated state of a group. All replicas go through the same states in the same order.
 ///
 /// # To ensure correctness
@@ -40,6 +51,16 @@ pub trait StateMachine: Send + 'static {
     /// with the entry unapplied, and a version that knows the command can continue.
     fn apply(&mut self, index: u64, payload: &Payload) -> Result<Bytes, UnknownCommand>;
 
+    /// Reports the entry up to which the log is applied now. It follows every entry, including those without a command,
+    /// and every [`restore`](Self::restore) and [`install`](Self::install).
+    fn passed(&mut self, _entry: EntryId) {}
+
+    /// Hashes of the state, which must be equal on all replicas that have applied the same entries. A replica that returns
+    /// `None` takes no part in the comparison.
+    fn digest(&self) -> Option<Digest> {
+        None
+    }
+
     /// The state as of the last applied command, to be restored after a restart.
     fn checkpoint(&self) -> Bytes;
 
@@ -51,7 +72,7 @@ pub trait StateMachine: Send + 'static {
     /// log.
     fn snapshot_index(&self) -> Option<u64>;
 
-    /// The state as of [`snapshot_index`](Self::snapshot_index); small.
+    /// The state with which a replica starts at [`snapshot_index`](Self::snapshot_index); small.
     fn snapshot(&self) -> Bytes;
 
     /// Replaces the state with a snapshot that was made at `index`.

@@ -23,8 +23,9 @@ use thalweg_types::NodeId;
 use tokio::sync::watch;
 
 use crate::adapter::codec::{self, Entry, LogId, Snapshot, SnapshotMeta, StoredMembers, TypeConfig};
+use crate::compare::{self, Digest, SavedState};
 use crate::log_io::read_entries;
-use crate::{OpenError, Payload, RestoreError, StateMachine, UnknownCommand};
+use crate::{EntryId, OpenError, Payload, RestoreError, StateMachine, UnknownCommand};
 
 /// The replicated state of one group on this node, shared by openraft and the node's mover.
 #[derive(Clone)]
@@ -45,12 +46,14 @@ struct ApplierState {
     applied: Option<LogId>,
     /// In ascending order of their index. The first is the one in force at the snapshot index.
     memberships: Vec<StoredMembers>,
+    /// The index of the newest marker, and the digest of the state there.
+    marked: Option<(u64, Digest)>,
 }
 
 impl Applier {
     /// Restores the state from the last checkpoint, or from the snapshot that a trim left behind.
     pub(crate) fn open(log: GroupLog, machine: Box<dyn StateMachine>) -> Result<Applier, RestoreError> {
-        let mut state = ApplierState { machine, applied: None, memberships: Vec::new() };
+        let mut state = ApplierState::new(machine);
         if let Some((_, checkpoint)) = checkpoint_of(&log)? {
             state.restore(checkpoint)?;
         }
@@ -98,6 +101,27 @@ impl Applier {
         self.shared.state.lock().machine.describe(index, command)
     }
 
+    /// The digest of the state at an index, if that is the last applied entry or the newest marker.
+    pub(crate) fn digest_at(&self, index: u64) -> Option<Digest> {
+        let state = self.shared.state.lock();
+        match &state.marked {
+            Some((marked, digest)) if *marked == index => Some(digest.clone()),
+            _ => state.applied.filter(|id| id.index == index).and_then(|_| state.machine.digest()),
+        }
+    }
+
+    /// The index of the last applied entry, and the digest of the state there.
+    pub(crate) fn digest(&self) -> Option<(u64, Digest)> {
+        let state = self.shared.state.lock();
+        Some((state.applied?.index, state.machine.digest()?))
+    }
+
+    /// The machine's checkpoint as of the last applied entry.
+    pub(crate) fn saved_state(&self) -> SavedState {
+        let state = self.shared.state.lock();
+        SavedState { applied: state.applied.map_or(0, |id| id.index), checkpoint: state.machine.checkpoint() }
+    }
+
     /// The newest index for which the state machine asks for a snapshot.
     pub(crate) fn snapshot_due(&self) -> watch::Receiver<u64> {
         self.shared.snapshot_due.subscribe()
@@ -125,7 +149,7 @@ const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Applies the whole log to `machine`, without any effect on a group that may be open.
 pub(crate) async fn replay(log: &GroupLog, machine: Box<dyn StateMachine>) -> Result<(), OpenError> {
-    let mut state = ApplierState { machine, applied: None, memberships: Vec::new() };
+    let mut state = ApplierState::new(machine);
     let stored = log.state();
     if let Some((_, checkpoint)) = checkpoint_of(log)? {
         state.restore(checkpoint)?;
@@ -144,6 +168,15 @@ pub(crate) async fn replay(log: &GroupLog, machine: Box<dyn StateMachine>) -> Re
 }
 
 impl ApplierState {
+    fn new(machine: Box<dyn StateMachine>) -> ApplierState {
+        ApplierState { machine, applied: None, memberships: Vec::new(), marked: None }
+    }
+
+    fn pass(&mut self, id: LogId) {
+        self.applied = Some(id);
+        self.machine.passed(EntryId { term: codec::term_of(&id), index: id.index });
+    }
+
     /// `applied log id │ count │ memberships │ the machine's own checkpoint`.
     fn checkpoint(&self) -> (u64, Bytes) {
         let mut bytes = BytesMut::new();
@@ -156,11 +189,13 @@ impl ApplierState {
 
     fn restore(&mut self, mut bytes: Bytes) -> Result<(), RestoreError> {
         let unreadable = |error: codec::Malformed| RestoreError(error.to_string());
-        self.applied = codec::get_log_id(&mut bytes).map_err(unreadable)?;
+        let applied = codec::get_log_id(&mut bytes).map_err(unreadable)?;
         let count = codec::get_u32(&mut bytes, "checkpoint").map_err(unreadable)?;
         self.memberships =
             (0..count).map(|_| codec::get_stored_members(&mut bytes)).collect::<Result<_, _>>().map_err(unreadable)?;
-        self.machine.restore(&bytes)
+        self.machine.restore(&bytes)?;
+        applied.into_iter().for_each(|id| self.pass(id));
+        Ok(())
     }
 
     fn membership_at(&self, index: u64) -> StoredMembers {
@@ -176,8 +211,10 @@ impl ApplierState {
         let id = entry.log_id();
         debug_assert!(self.applied < Some(id), "terms never fall: {id} follows {:?}", self.applied);
         let snapshot_before = if cfg!(debug_assertions) { self.machine.snapshot_index() } else { None };
+        let is_marker = matches!(&entry.payload, EntryPayload::Normal(payload) if compare::is_marker(payload));
         let response = match entry.payload {
             EntryPayload::Blank => Bytes::new(),
+            EntryPayload::Normal(_) if is_marker => Bytes::new(),
             EntryPayload::Normal(payload) => self.machine.apply(id.index, &payload)?,
             EntryPayload::Membership(members) => {
                 self.memberships.push(StoredMembers::new(Some(id), members));
@@ -185,7 +222,10 @@ impl ApplierState {
                 Bytes::new()
             }
         };
-        self.applied = Some(id);
+        self.pass(id);
+        if is_marker {
+            self.marked = self.machine.digest().map(|digest| (id.index, digest));
+        }
         debug_assert!(
             (snapshot_before..=Some(id.index)).contains(&self.machine.snapshot_index()),
             "entry {id} moved the snapshot index from {snapshot_before:?} to {:?}",
@@ -258,7 +298,7 @@ impl Applier {
             let mut state = self.shared.state.lock();
             debug_assert!(state.applied.is_none_or(|id| id.index <= last.index), "a snapshot undoes no applied entry");
             state.machine.install(last.index, &snapshot).map_err(io::Error::other)?;
-            state.applied = Some(last);
+            state.pass(last);
             state.memberships = vec![meta.last_membership.clone()];
             state.checkpoint()
         };

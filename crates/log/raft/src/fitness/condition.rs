@@ -17,8 +17,8 @@ pub enum Fitness {
     Recovering = 10,
     /// The node's disk or network is much slower than those of its peers.
     Slow = 20,
-    /// The replica lacks an encryption key of older records.
-    OldKeyMissing = 30,
+    /// The replica cannot serve some older records, because it lacks their encryption key or has wrongly rejected them.
+    OldRecordsUnreadable = 30,
     /// The node's settings reject clients that other nodes accept.
     RejectsClients = 35,
     /// Some nodes or clients cannot reach the node.
@@ -49,7 +49,7 @@ impl fmt::Display for Fitness {
             Fitness::Fit => "is fit to lead",
             Fitness::Recovering => "has only just recovered from a fault",
             Fitness::Slow => "has a much slower disk or network than its peers",
-            Fitness::OldKeyMissing => "lacks an encryption key of older records",
+            Fitness::OldRecordsUnreadable => "lacks an encryption key of older records, or hides some of them",
             Fitness::RejectsClients => "rejects clients that other nodes accept",
             Fitness::PartlyUnreachable => "cannot be reached by all nodes",
             Fitness::KeyMissing => "lacks the current encryption key",

@@ -74,7 +74,7 @@ mod tests {
     fn voters() -> impl Strategy<Value = Vec<Voter>> {
         let node =
             prop::sample::select(vec![Fit, Fit, Recovering, Slow, PartlyUnreachable, DiskFull, DiskStalled, Down]);
-        let replica = prop::sample::select(vec![Fit, Fit, OldKeyMissing, KeyMissing]);
+        let replica = prop::sample::select(vec![Fit, Fit, OldRecordsUnreadable, KeyMissing]);
         prop::collection::vec((node, replica), 1..6).prop_map(|voters| {
             (0..).zip(voters).map(|(id, (node, replica))| Voter { id: NodeId(id), node, replica }).collect()
         })

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use openraft::impls::ProgressResponder;
 use thalweg_storage::GroupLog;
+use tokio::sync::MutexGuard;
 
 use super::activity::Activity;
 use super::core::RaftCore;
 use super::fencing::ReplicaFence;
 use super::propose::{Proposal, ProposeError};
-use crate::Payload;
 use crate::adapter::codec::committed_term;
+use crate::{Group, Payload};
 
 /// Proposes the commands of this node.
 pub(crate) struct Proposer {
@@ -24,16 +25,53 @@ pub(crate) struct Proposer {
     pub(super) order: tokio::sync::Mutex<()>,
 }
 
+/// While this exists, the commands of all other callers wait. Raft's own entries do not.
+pub struct Pause<'g> {
+    proposer: &'g Proposer,
+    _order: MutexGuard<'g, ()>,
+}
+
+impl Group {
+    /// Holds back other commands, so that the caller can propose one that depends on the whole state.
+    pub async fn pause(&self) -> Pause<'_> {
+        let proposer = &self.replica().proposer;
+        Pause { proposer, _order: proposer.order.lock().await }
+    }
+}
+
+impl Pause<'_> {
+    /// As [`Group::propose_in`].
+    pub async fn propose_in(&self, term: u64, payload: Payload) -> Result<Proposal, ProposeError> {
+        self.proposer.check(&payload)?;
+        self.proposer.queue_in_order(payload, Some(term)).await
+    }
+
+    /// Waits until all earlier commands are applied here, and returns the index of the last entry. All nodes must know
+    /// [markers](crate::compare).
+    pub async fn drain(&self, term: u64) -> Result<u64, ProposeError> {
+        Ok(self.propose_in(term, crate::compare::marker()).await?.outcome().await?.index)
+    }
+}
+
 impl Proposer {
     /// Queues a command, if this replica leads in `term` when the command's turn comes. `None` stands for any term.
     pub(super) async fn queue(&self, payload: Payload, term: Option<u64>) -> Result<Proposal, ProposeError> {
-        if !self.can_store(&payload) {
+        self.check(&payload)?;
+        let _in_order = self.order.lock().await;
+        self.queue_in_order(payload, term).await
+    }
+
+    fn check(&self, payload: &Payload) -> Result<(), ProposeError> {
+        if !self.can_store(payload) {
             return Err(ProposeError::DiskFull);
         }
         if self.fence.is_fenced() && self.core.leads() {
             return Err(ProposeError::Unavailable { reason: "a log entry cannot be read on this node".to_owned() });
         }
-        let _in_order = self.order.lock().await;
+        Ok(())
+    }
+
+    async fn queue_in_order(&self, payload: Payload, term: Option<u64>) -> Result<Proposal, ProposeError> {
         self.prepare_to_propose().await?;
         self.activity.note_proposal();
         let (responder, receiver) = ProgressResponder::complete_only();

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use super::replica::GroupReplica;
 use crate::adapter::codec::{self, LogId, Snapshot, SnapshotMeta, TypeConfig};
-use crate::election;
 use crate::election::elections::Elections;
 use crate::recovery::peer_log_probe;
 use crate::transport::{Reply, Request};
+use crate::{compare, election};
 
 /// Why a fenced replica refuses to vote. Candidates of other nodes compare this text.
 pub(crate) const FENCED: &str = "fenced";
@@ -81,6 +81,7 @@ impl GroupReplica {
                 }
             }
             Request::Hibernate(_, term, last) => self.handle_hibernate(from, term, last),
+            Request::Inspect(_, index, detail) => compare::answer(&self.applier, index, detail).await,
             Request::Ping | Request::Checkup { .. } => Reply::Yes,
             // The node answers this request itself, because the group need not be open.
             Request::Fetch(..) => Reply::No,

@@ -49,7 +49,7 @@ impl Appender {
         self.group.set_fitness(match lacks_current {
             true => Fitness::KeyMissing,
             false if retired.any(|old| old.key.fingerprint.is_some() && !keyring.has(&old.key)) => {
-                Fitness::OldKeyMissing
+                Fitness::OldRecordsUnreadable
             }
             false => Fitness::Fit,
         });
