@@ -21,7 +21,8 @@ mod pending_append;
 mod sealed_answer;
 
 pub(crate) use admission::admit;
-pub(crate) use appender::{APPEND_TIMEOUT_MAX, Appender, NodeLimits};
+pub(crate) use appender::{APPEND_TIMEOUT_MAX, Appender};
 pub use error::{AppendError, Appended};
+pub(crate) use leader_hint::WAITING_REFUSALS_MAX;
 pub use pending_append::SubmittedAppend;
 pub(crate) use pending_append::to_append_error;

@@ -22,8 +22,9 @@ use thalweg_proto::v1::RepeatedRecord;
 use thalweg_types::calls::BatchCalls;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::append::{AppendError, NodeLimits};
+use crate::append::AppendError;
 use crate::command::ShardCommand;
+use crate::node::NodeLimits;
 use crate::replica::Replica;
 pub use ancestors::FetchCalls;
 use table::{CallHistory, CallTable};

@@ -1,7 +1,7 @@
 //! The commands in a shard's log, as the head of a Raft entry encodes them. Version 1.
 //!
 //! Little endian. The body of an append is its record batch, byte for byte as it came, that of `Base` its base
-//! batch, and that of `Tables` its writes. The other commands have none, so that a full disk takes them. In an encrypted
+//! batch, that of `Tables` its writes, and that of `Reconcile` a saved state. The other commands have none, so that a full disk takes them. In an encrypted
 //! stream, the batches are wrapped in envelopes.
 //!
 //! ```text
@@ -22,6 +22,8 @@
 //!                                                     attempts: calls, see `thalweg_types::calls`
 //!                                                     key fence: epoch u64
 //!                                                     expire producers: index u64
+//!                                                     agreement: a change, as JSON
+//!                                                     reconcile: index u64
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -34,6 +36,7 @@
 #[cfg(test)]
 mod command_test;
 mod merged;
+mod tag;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
@@ -41,12 +44,15 @@ use thalweg_raft::{Payload, ProposeError};
 use thalweg_types::calls::BatchCalls;
 use thalweg_types::{BatchFormat, ProducerId, UnixMillis, compression, is_encrypted, is_extended};
 
+use crate::agreement::AgreementChange;
 use crate::cursor::{Cursor, CursorChange, NAME_BYTES_MAX, Note, codec};
 use crate::queue::{self, QueueChange};
 use crate::state::TierChange;
 use crate::topic::starts::StartOffsets;
 
 pub use merged::{MergedBatch, MergedBatches};
+pub use tag::{Numbering, ProducerTag};
+use tag::{numbering_code, numbering_of};
 
 const VERSION: u8 = 1;
 const KIND_APPEND: u8 = 1;
@@ -68,51 +74,9 @@ const KIND_KEY_FENCE: u8 = 16;
 const KIND_EXPIRE_PRODUCERS: u8 = 17;
 const KIND_APPEND_CALLS: u8 = 18;
 const KIND_ATTEMPTS: u8 = 19;
+const KIND_AGREEMENT: u8 = 20;
+const KIND_RECONCILE: u8 = 21;
 const COMMON_BYTES: usize = 16;
-const NUMBERING_RISING: u16 = 1;
-const NUMBERING_RISING_RETRY: u16 = 3;
-const NUMBERING_AFTER: u16 = 4;
-
-/// How a producer numbers its batches to one shard.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Numbering {
-    /// By one more each time. A gap shows that a batch is missing.
-    #[default]
-    Consecutive,
-    /// Upwards, with gaps: the producer numbers what it sends to the whole stream.
-    Rising {
-        /// Whether the batch may have been sent before.
-        is_retry: bool,
-    },
-    /// As `Rising`, for a batch that was sent before its predecessor had an outcome.
-    After {
-        /// The batch is stored only if the producer has reached this sequence.
-        previous: u64,
-    },
-}
-
-/// Identifies one batch of a producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerTag {
-    /// The producer.
-    pub producer: ProducerId,
-    /// Rises with each batch.
-    pub sequence: u64,
-    /// Whether it may leave gaps.
-    pub numbering: Numbering,
-}
-
-impl ProducerTag {
-    /// A batch of a producer that numbers its batches to each shard.
-    pub fn consecutive(producer: ProducerId, sequence: u64) -> ProducerTag {
-        ProducerTag { producer, sequence, numbering: Numbering::Consecutive }
-    }
-
-    /// Whether the producer leaves gaps.
-    pub fn is_rising(&self) -> bool {
-        self.numbering != Numbering::Consecutive
-    }
-}
 
 /// What a log entry asks of the shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -227,6 +191,20 @@ pub enum ShardCommand {
         /// The leader's time, from which records are hidden.
         at: UnixMillis,
     },
+    /// The leader has learned something about the agreement of the replicas.
+    Agreement {
+        /// What.
+        change: AgreementChange,
+        /// The leader's time.
+        at: UnixMillis,
+    },
+    /// The entry's body is a saved state, which every replica adopts.
+    Reconcile {
+        /// The last entry that the state includes. The command has no effect unless it directly follows that entry.
+        after: u64,
+        /// The leader's time.
+        at: UnixMillis,
+    },
 }
 
 /// What is still needed of an append once its body is deleted.
@@ -267,6 +245,20 @@ impl ShardCommand {
             | ShardCommand::AppendCalls { arrived, record_count, .. } => Some((*arrived, *record_count)),
             ShardCommand::AppendMerged { arrived, batches } => Some((*arrived, batches.record_count())),
             _ => None,
+        }
+    }
+
+    /// The producer batches of an append, each with its record count.
+    pub(crate) fn batches(&self) -> Vec<(ProducerTag, u32)> {
+        match self {
+            ShardCommand::Append { tag, record_count, .. } => tag.iter().map(|tag| (*tag, *record_count)).collect(),
+            ShardCommand::AppendCalls { producer, sequence, record_count, .. } => {
+                vec![(ProducerTag::consecutive(*producer, *sequence), *record_count)]
+            }
+            ShardCommand::AppendMerged { batches, .. } => {
+                batches.as_slice().iter().map(|batch| (batch.tag(), batch.record_count)).collect()
+            }
+            _ => Vec::new(),
         }
     }
 
@@ -324,6 +316,9 @@ impl ShardCommand {
                 (FeatureLevel::MANAGED_JOBS, "counts of unanswered receives")
             }
             ShardCommand::Queues { change: _, at: _ } => (FeatureLevel::JOBS, "queues"),
+            ShardCommand::Agreement { change: _, at: _ } | ShardCommand::Reconcile { after: _, at: _ } => {
+                (FeatureLevel::AGREEMENT, "comparisons of replicas")
+            }
         }
     }
 
@@ -363,6 +358,8 @@ impl ShardCommand {
             ShardCommand::KeyFence { at, .. } => (KIND_KEY_FENCE, 0, *at),
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
+            ShardCommand::Agreement { at, .. } => (KIND_AGREEMENT, 0, *at),
+            ShardCommand::Reconcile { at, .. } => (KIND_RECONCILE, 0, *at),
         };
         let mut to = BytesMut::with_capacity(COMMON_BYTES + 32);
         to.put_u8(VERSION);
@@ -412,6 +409,8 @@ impl ShardCommand {
             ShardCommand::Tier { change: TierChange::Expire { bytes }, .. } => to.put_u64_le(*bytes),
             ShardCommand::Cursors { changes, .. } => changes.iter().for_each(|change| codec::put(&mut to, change)),
             ShardCommand::Queues { change, .. } => queue::codec::put_change(&mut to, change),
+            ShardCommand::Agreement { change, .. } => to.put_slice(&change.encode()),
+            ShardCommand::Reconcile { after, .. } => to.put_u64_le(*after),
         }
         to.freeze()
     }
@@ -498,6 +497,11 @@ impl ShardCommand {
                 let change = queue::codec::get_change(head).ok_or(CommandError("malformed queue change"))?;
                 Ok(ShardCommand::Queues { change, at: time })
             }
+            (KIND_AGREEMENT, _) => {
+                let change = AgreementChange::decode(head).ok_or(CommandError("malformed agreement change"))?;
+                Ok(ShardCommand::Agreement { change, at: time })
+            }
+            (KIND_RECONCILE, 8) => Ok(ShardCommand::Reconcile { after: head.get_u64_le(), at: time }),
             _ => Err(CommandError("unknown kind or wrong length")),
         }
     }
@@ -523,25 +527,6 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
         CursorChange::Count { reader: _, counts: _ } | CursorChange::DropCounts { reader: _ } => {
             (FeatureLevel::MANAGED_JOBS, "reader statistics")
         }
-    }
-}
-
-fn numbering_code(numbering: Numbering) -> u16 {
-    match numbering {
-        Numbering::Consecutive => 0,
-        Numbering::Rising { is_retry: false } => NUMBERING_RISING,
-        Numbering::Rising { is_retry: true } => NUMBERING_RISING_RETRY,
-        Numbering::After { .. } => NUMBERING_AFTER,
-    }
-}
-
-fn numbering_of(code: u16, mut rest: &[u8]) -> Option<Numbering> {
-    match (code, rest.len()) {
-        (0, 0) => Some(Numbering::Consecutive),
-        (NUMBERING_RISING, 0) => Some(Numbering::Rising { is_retry: false }),
-        (NUMBERING_RISING_RETRY, 0) => Some(Numbering::Rising { is_retry: true }),
-        (NUMBERING_AFTER, 8) => Some(Numbering::After { previous: rest.get_u64_le() }),
-        _ => None,
     }
 }
 

@@ -29,9 +29,9 @@ use thalweg_types::{Clock, GroupId, NodeId, ShardId, StreamId};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use crate::append::NodeLimits;
 use crate::load::Loads;
 use crate::metrics::Metrics;
+use crate::node::NodeLimits;
 use crate::options::Options;
 use crate::replica::Replica;
 use crate::size::gate::SizeGate;
@@ -108,6 +108,7 @@ impl ShardHost {
             tokio::spawn(sweep::run(host.clone())),
             tokio::spawn(sweep::trim_dropped(host.clone())),
             tokio::spawn(sweep::count_bytes(host.clone())),
+            tokio::spawn(crate::agreement::run(host.clone())),
         ];
         host.tasks.lock().extend(tasks);
         ShardHost(host)
@@ -195,6 +196,11 @@ impl ShardHost {
     /// A replica that runs here, by its group.
     pub fn replica_of(&self, group: GroupId) -> Option<Arc<Replica>> {
         self.0.running.read().by_group.get(&group).filter(|replica| !replica.is_removed()).cloned()
+    }
+
+    /// All replicas that run here.
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.0.replicas()
     }
 
     /// Whether a replica should run here, even if it is not open yet.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use thalweg_catalog::{ByteSpan, ReplicaSpec};
 use thalweg_raft::ProposeError;
 
+use crate::agreement::AgreementError;
 use crate::command::ShardCommand;
 use crate::host::ShardHost;
 use crate::load::LoadError;
@@ -34,6 +35,9 @@ pub enum ChangeError {
     /// Its group has not taken the change.
     #[error(transparent)]
     Propose(#[from] ProposeError),
+    /// A replica may hide records that the change would remove.
+    #[error("on hold: {0}")]
+    Held(#[from] AgreementError),
     /// It is being loaded, and cannot be written.
     #[error(transparent)]
     Load(#[from] LoadError),
@@ -101,10 +105,14 @@ impl LedLog {
         self.state().ledger().byte_spans()
     }
 
-    /// Waits until [`Self::extent`] contains all changes so far, also those of earlier leaders.
+    /// Waits until [`Self::extent`] contains all changes so far, also those of earlier leaders. Fails unless the replicas
+    /// agree on the records, because the caller is about to replace them with what this replica shows.
     pub async fn confirm(&self) -> Result<(), ReadError> {
         match &self.0 {
-            Kind::Replica(replica) => replica.read_barrier().await.map(drop),
+            Kind::Replica(replica) => {
+                replica.read_barrier().await?;
+                Ok(replica.require_agreement(replica.extent().last.map_or(0, |last| last.index)).await?)
+            }
             Kind::Loading(_) => Ok(()),
         }
     }
@@ -120,7 +128,12 @@ impl LedLog {
     /// Applies a change on all replicas, unless another one came first.
     pub async fn change(&self, change: TierChange) -> Result<(), ChangeError> {
         match &self.0 {
-            Kind::Replica(replica) => Ok(replica.change_tiered(change).await?),
+            Kind::Replica(replica) => {
+                if let TierChange::Cut { last, .. } = change {
+                    replica.require_agreement(last.index).await?;
+                }
+                Ok(replica.change_tiered(change).await?)
+            }
             Kind::Loading(log) => Ok(log.shorten(|at| ShardCommand::Tier { change, at }).await?),
         }
     }

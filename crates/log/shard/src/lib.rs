@@ -7,8 +7,9 @@
 //! Read in this order: [`command`] (what the log contains), [`state`] (what it means), [`append`],
 //! [`read`], [`cursor`] (positions of consumer groups), [`queue`], [`host`], [`service`]. `load` fills the shards of a
 //! restored backup, `size` counts bytes, `led_log` is what tiering uses, and `tables` lets one shard keep the lease tables.
-//! `calls` recognizes the retries of AWS SDKs.
+//! `calls` recognizes the retries of AWS SDKs. [`agreement`] compares the replicas of a shard, and repairs them.
 
+pub mod agreement;
 pub mod append;
 mod calls;
 pub mod command;
@@ -17,6 +18,7 @@ pub mod host;
 mod led_log;
 mod load;
 pub mod metrics;
+mod node;
 mod options;
 pub mod queue;
 pub mod read;

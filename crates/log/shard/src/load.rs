@@ -197,7 +197,7 @@ impl Load {
     async fn write(&mut self, spec: &ReplicaSpec, page: LoadedPage, level: FeatureLevel) -> Result<u64, LoadError> {
         let next = match self.loader.next_index() {
             Some(next) => next,
-            None => self.begin(spec, &page).await?,
+            None => self.begin(spec, &page, level).await?,
         };
         if self.state.with(|state| state.sealed().is_some()) {
             // Not the end of the log, which has the positions and the seal.
@@ -248,7 +248,7 @@ impl Load {
     }
 
     /// Begins the log as if everything below the first index had been trimmed.
-    async fn begin(&self, spec: &ReplicaSpec, page: &LoadedPage) -> Result<u64, LoadError> {
+    async fn begin(&self, spec: &ReplicaSpec, page: &LoadedPage, level: FeatureLevel) -> Result<u64, LoadError> {
         let Some(before) = page.first_index.checked_sub(1).filter(|before| *before > 0) else {
             let problem = "a record's log index must be at least 2".to_owned();
             return Err(LoadError::Misplaced { index: page.first_index, problem });
@@ -256,7 +256,9 @@ impl Load {
         // The first record may have arrived before the shard was created, by another clock.
         let arrived = spec.created_at.minus_ms(CLOCK_TOLERANCE.as_millis() as u64);
         let trimmed = EntryFacts { index: before, arrived, record_count: 0 };
-        self.loader.begin_after(before, ReplicatedState::trimmed_at(trimmed).encode()).await?;
+        let state = ReplicatedState::trimmed_at(trimmed);
+        let state = if level >= FeatureLevel::AGREEMENT { state.sound() } else { state };
+        self.loader.begin_after(before, state.encode()).await?;
         Ok(page.first_index)
     }
 }

@@ -28,6 +28,8 @@ pub struct Options {
     pub sweep_interval: Duration,
     /// How often leaders look for records past retention. Default 60 s.
     pub retention_interval: Duration,
+    /// How often a leader compares the states of its shard's replicas. Default 5 min.
+    pub compare_interval: Duration,
     /// How often a leader measures what is written to its shards. Default 5 s.
     pub rate_interval: Duration,
     /// Over how long that is averaged. Default 60 s.
@@ -50,6 +52,7 @@ impl Default for Options {
             opens_max: 32,
             sweep_interval: Duration::from_secs(1),
             retention_interval: Duration::from_secs(60),
+            compare_interval: Duration::from_secs(300),
             rate_interval: Duration::from_secs(5),
             rate_window: Duration::from_secs(60),
             clock_jump_max: Duration::from_secs(3_600),

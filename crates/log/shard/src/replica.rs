@@ -30,10 +30,12 @@ use thalweg_types::{NodeId, Run, UnixMillis};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::append::{AppendError, Appended, Appender, NodeLimits, SubmittedAppend};
+use crate::agreement::AgreementKeeper;
+use crate::append::{AppendError, Appended, Appender, SubmittedAppend};
 use crate::calls::CallCheck;
 use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::cursor::keeper::CursorKeeper;
+use crate::node::NodeLimits;
 use crate::queue::turns::QueueKeeper;
 use crate::read::subscriptions::{Rules, Subscriptions};
 use crate::read::{
@@ -71,6 +73,7 @@ pub struct Replica {
     trims: tokio::sync::Mutex<()>,
     cursor_keeper: CursorKeeper,
     queue_keeper: QueueKeeper,
+    pub(crate) agreement_keeper: AgreementKeeper,
     compressed_part: CompressedPart,
     pub(crate) cold_memo: ColdMemo,
     pub(crate) trimmed_offsets: TrimmedOffsetsCache,
@@ -90,6 +93,7 @@ impl Replica {
         let appender = Appender::new(groups.node_id(), group.clone(), spec.subscribe(), state.clone(), node.clone());
         let (applied, status, removed) = (group.applied(), group.status(), watch::Sender::new(false));
         let (retry_duties, has_open_duties) = (Notify::new(), AtomicBool::new(false));
+        let agreement_keeper = AgreementKeeper::new(&state, node.options.compare_interval);
         Arc::new(Replica {
             groups,
             group,
@@ -109,6 +113,7 @@ impl Replica {
             trims: tokio::sync::Mutex::default(),
             cursor_keeper: CursorKeeper::default(),
             queue_keeper: QueueKeeper::default(),
+            agreement_keeper,
             compressed_part: CompressedPart::default(),
             cold_memo: ColdMemo::default(),
             trimmed_offsets: TrimmedOffsetsCache::default(),
@@ -273,6 +278,7 @@ impl Replica {
     /// Proposes a command that moves the horizon behind `last`, and counts the records that readers lose.
     async fn move_horizon(&self, last: EntryFacts, command: ShardCommand) -> Result<(), thalweg_raft::ProposeError> {
         let _only_trim = self.trims.lock().await;
+        self.vouch().await?;
         let is_readable = last.index >= self.extent().horizon();
         let unhandled = if is_readable { self.unhandled_until(last, |_| true).await } else { Vec::new() };
         let proposal = self.group.propose(command.to_payload(Bytes::new(), self.node.feature_level())?).await?;
@@ -403,9 +409,9 @@ impl Replica {
         self.group.entries_behind() == Some(0)
     }
 
-    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream.
-    pub(crate) fn check_keys(&self) {
-        self.appender.check_keys();
+    /// Tells the group whether this replica is fit to lead.
+    pub(crate) fn check_fitness(&self) {
+        self.appender.check_fitness();
     }
 
     /// Tells waiting readers that the replica is being removed from this node.

@@ -11,23 +11,22 @@
 //! leader checks a batch before it proposes it, but an append that does not follow its producer's sequence
 //! is rejected even if the leader let it through.
 //!
-//! [`ReplicatedState::as_of_trim`] followed by the entries above the trim point leads to the same state as the
-//! whole log. Therefore a trim drops everything that the trimmed entries left in the state. The snapshot
-//! contains the indexes of the few rejected entries above the trim point, and the placement and the cursors of
-//! consumer groups and the starts and ends of partitions, which only rise. It also contains the newest state of the queues, which skip the entries they have.
-//!
-//! The log of a [tiered] shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
-//! then has the newest batches of the producers as well, and the appends that they include are not checked again. The same
-//! applies to a compacted shard, whose log begins after the cut of its [base](bases).
+//! The same log gives the same state, wherever a replica starts: a snapshot is the sender's whole state, and its receiver
+//! judges no entry that the sender had applied. [`inherited`] has that rule, and [`legacy_snapshot`] what clusters below
+//! feature level 7 exchange instead. Only a [`reconcile`] replaces the state in another way.
 
 mod bases;
 mod codec;
+mod digest;
 mod early_trim;
 mod expiry;
+mod inherited;
 mod invariants;
 mod key_fences;
+mod legacy_snapshot;
 mod outcome;
 mod producers;
+mod reconcile;
 mod tiered;
 mod window;
 
@@ -35,6 +34,7 @@ use std::collections::BTreeSet;
 
 use thalweg_types::{BatchFormat, BatchOffsets, UnixMillis};
 
+use crate::agreement::Agreement;
 use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::cursor::CursorTable;
 use crate::queue::QueueTable;
@@ -45,10 +45,13 @@ use crate::topic::starts::StartOffsets;
 pub(crate) use bases::last_batch;
 pub use bases::{Base, Bases, ClosedBase};
 pub use codec::StateCodecError;
+pub(crate) use digest::STANDING_PART;
 use expiry::Expired;
+use inherited::Inherited;
 pub(crate) use key_fences::KeyFences;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
+pub(crate) use reconcile::Verdicts;
 use tiered::Hiding;
 pub use tiered::{Extent, TierChange, Tiered};
 
@@ -86,7 +89,7 @@ pub struct ReplicatedState {
     tiered: Option<Tiered>,
     hiding: Option<Hiding>,
     generation: u32,
-    /// The index up to which `producers` includes the appends, while that is ahead of `last`.
+    /// After a [`legacy_snapshot`]: the index up to which `producers` includes the appends, while that is ahead of `last`.
     producers_until: Option<u64>,
     partitions: PartitionEnds,
     start_offsets: StartOffsets,
@@ -94,6 +97,9 @@ pub struct ReplicatedState {
     has_large_headers: bool,
     bases: Bases,
     key_fences: KeyFences,
+    agreement: Agreement,
+    /// Set while the state is ahead of the log.
+    inherited: Option<Box<Inherited>>,
 }
 
 impl ReplicatedState {
@@ -123,6 +129,9 @@ impl ReplicatedState {
     }
 
     fn apply_command(&mut self, index: u64, command: &ShardCommand, offsets: BatchOffsets<'_>) -> ApplyOutcome {
+        if self.is_ahead() {
+            return self.follow(index, command);
+        }
         match command {
             ShardCommand::Append { arrived, record_count, tag } => {
                 let facts = EntryFacts { index, arrived: *arrived, record_count: *record_count };
@@ -136,8 +145,12 @@ impl ReplicatedState {
                 let facts = EntryFacts { index, arrived: *arrived, record_count: *record_count };
                 self.append(facts, Tags::One(ProducerTag::consecutive(*producer, *sequence)), offsets)
             }
-            // It has no effect without its body: see `apply_base`.
-            ShardCommand::Base { .. } => ApplyOutcome::NotUnderstood,
+            // They have no effect without their bodies: see `apply_base` and `adopt`.
+            ShardCommand::Base { .. } | ShardCommand::Reconcile { .. } => ApplyOutcome::NotUnderstood,
+            ShardCommand::Agreement { change, .. } => {
+                self.agreement.apply(change, self.extent().before_local().is_some());
+                ApplyOutcome::Done
+            }
             // The tables and the calls are kept beside this state.
             ShardCommand::Tables { .. } | ShardCommand::Attempts { .. } => ApplyOutcome::Done,
             ShardCommand::Seal { reshard, at } => {
@@ -350,36 +363,14 @@ impl ReplicatedState {
         &self.start_offsets
     }
 
-    /// The state with which a replica may start at the first index of the log.
-    pub fn as_of_trim(&self) -> ReplicatedState {
-        let rejected_entries = self.rejected_entries.clone();
-        let extent = self.extent();
-        let newest = self.producers_until.or(self.last.map(|last| last.index));
-        let (producers, producers_until) = match self.tiered.is_some() || self.bases.cut.is_some() {
-            true => (self.producers.clone(), newest.filter(|newest| *newest >= extent.local_first())),
-            false => (ProducerWindows::default(), None),
-        };
-        ReplicatedState {
-            trim: self.trim,
-            tiered: self.tiered,
-            hiding: self.hiding,
-            generation: self.generation,
-            last: if self.bases.cut.is_some() { self.trim() } else { extent.before_local() },
-            bases: Bases { cut: self.bases.cut, ..Bases::default() },
-            sealed: None,
-            producers,
-            expired: self.expired.clone(),
-            producers_until,
-            rejected_entries,
-            placement: self.placement,
-            cursors: self.cursors.clone(),
-            queues: self.queues.clone(),
-            partitions: self.partitions.clone(),
-            start_offsets: self.start_offsets.clone(),
-            first_extended: self.first_extended,
-            has_large_headers: self.has_large_headers,
-            key_fences: self.key_fences.clone(),
-        }
+    /// What the shard knows about the agreement of its replicas.
+    pub(crate) fn agreement(&self) -> &Agreement {
+        &self.agreement
+    }
+
+    /// The newest rejected entry up to an index.
+    pub(crate) fn last_rejected(&self, through: u64) -> Option<u64> {
+        self.rejected_entries.range(..=through).next_back().copied()
     }
 }
 

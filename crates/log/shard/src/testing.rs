@@ -1,5 +1,7 @@
 //! Values that several tests begin with.
 
+pub(crate) mod history;
+
 use thalweg_catalog::{Durability, ReplicaSpec};
 use thalweg_types::{GroupId, HashRange, NodeId, ShardId, StreamId, UnixMillis};
 

@@ -5,40 +5,33 @@ mod encryption;
 mod predecessor;
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
+use thalweg_catalog::ReplicaSpec;
 use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_quotas::{Flow, Meter};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::calls::BatchCalls;
-use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
+use thalweg_types::{BatchError, BatchOffsets, NodeId, RecordBatch, Run, UnixMillis};
 use tokio::sync::{MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use super::in_flight::{BatchDecision, InFlight};
-use super::leader_hint::{LeaderHint, WAITING_REFUSALS_MAX};
+use super::leader_hint::LeaderHint;
 use super::pending_append::{NOT_ALL_NEW, PendingAppend, SubmittedAppend, to_append_error, to_append_result};
 use super::sealed_answer::{SealedAnswer, leading_term};
 use super::{AppendError, Appended, admit};
 use crate::calls::CallCheck;
-use crate::calls::ancestors::Ancestors;
 use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
-use crate::host::stream_counters::StreamCounters;
-use crate::metrics::Metrics;
-use crate::options::Options;
-use crate::read::{ColdError, ColdRecords};
+use crate::node::NodeLimits;
 use crate::replica::heavy_keys::HeavyKeys;
 use crate::replica::machine::SharedState;
 use crate::replica::spec::ReplicaRules;
 use crate::replica::traffic::WriteCounters;
-use crate::size::gate::SizeGate;
 use crate::state::ApplyOutcome;
-use crate::topic::cache::BatchCache;
 use crate::topic::stamp::Tally;
 use encryption::WriteKey;
 
@@ -46,73 +39,6 @@ use encryption::WriteKey;
 pub(crate) const APPEND_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// About how much encryption adds to a batch. Size limits count stored bytes, and this matters for small batches.
 const ENVELOPE_BYTES: usize = 128;
-
-/// What all shards of a node share: bounds, clock, counters, the feature level of the cluster.
-pub(crate) struct NodeLimits {
-    pub(crate) options: Options,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) metrics: Arc<Metrics>,
-    /// Refusals that may wait for a leader.
-    waiting_refusals: Arc<Semaphore>,
-    pub(crate) size_gate: SizeGate,
-    pub(crate) stream_counters: StreamCounters,
-    feature_level: Arc<AtomicU32>,
-    catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
-    pub(crate) cold: OnceLock<Arc<dyn ColdRecords>>,
-    pub(crate) ancestors: Ancestors,
-    pub(crate) find_commits: OnceLock<crate::FindCommits>,
-    pub(crate) batches: BatchCache,
-}
-
-impl NodeLimits {
-    pub(crate) fn new(options: Options, clock: Arc<dyn Clock>) -> Arc<NodeLimits> {
-        let waiting_refusals = Arc::new(Semaphore::new(WAITING_REFUSALS_MAX));
-        let feature_level = Arc::new(AtomicU32::new(FeatureLevel::FIRST.0));
-        let size_gate = SizeGate::default();
-        Arc::new(NodeLimits {
-            batches: BatchCache::new(options.memory.share(Purpose::PartitionBatches)),
-            options,
-            clock,
-            metrics: Arc::default(),
-            waiting_refusals,
-            size_gate,
-            stream_counters: StreamCounters::default(),
-            feature_level,
-            catalog: Default::default(),
-            cold: OnceLock::new(),
-            ancestors: Ancestors::new(),
-            find_commits: OnceLock::new(),
-        })
-    }
-
-    /// The level that all nodes of the cluster understand, as far as this node knows.
-    pub(crate) fn feature_level(&self) -> FeatureLevel {
-        FeatureLevel(self.feature_level.load(Ordering::Acquire))
-    }
-
-    /// Reads tiered records.
-    pub(crate) fn cold(&self) -> Result<&dyn ColdRecords, ColdError> {
-        self.cold.get().map(AsRef::as_ref).ok_or(ColdError::Unavailable("the node is starting"))
-    }
-
-    /// The newest catalog of this node.
-    pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
-        self.catalog.lock().clone()
-    }
-
-    pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
-        *self.catalog.lock() = Some(catalog);
-    }
-
-    /// The state for a replica of this node.
-    pub(crate) fn new_state(&self) -> Arc<SharedState> {
-        SharedState::at_level(self.feature_level.clone())
-    }
-
-    pub(crate) fn set_feature_level(&self, level: FeatureLevel) {
-        self.feature_level.store(level.0, Ordering::Release);
-    }
-}
 
 /// The share of a batch in the bounds for bytes in flight; returned on drop.
 pub(super) struct InFlightPermits {
@@ -537,6 +463,7 @@ impl Appender {
             }
             (None, _) => ShardCommand::Append { arrived, record_count, tag },
         };
+        let command = self.without_predecessors(command);
         let plain = stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch);
         let proposal = self.propose_batch(term, command, plain.clone(), key).await?;
         tokio::spawn(entry.follow(proposal, spec, self.node.metrics.clone()));

@@ -17,7 +17,7 @@ use super::AppendError;
 /// An election without obstacles ends within this time, and so does a handover.
 const ELECTION_WAIT_MAX: Duration = Duration::from_millis(250);
 /// Refusals of a node that may wait at a time; half of the batches that one call may have in flight.
-pub(super) const WAITING_REFUSALS_MAX: usize = 32;
+pub(crate) const WAITING_REFUSALS_MAX: usize = 32;
 
 /// Names the leader of a shard in refusals, as soon as this node knows it.
 #[derive(Debug)]

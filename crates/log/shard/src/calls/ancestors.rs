@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 use super::table::{CallTable, WINDOW_MS};
 use super::{CallCheck, ShardCalls, SharedTable};
-use crate::append::NodeLimits;
 use crate::host::ShardHost;
+use crate::node::NodeLimits;
 use crate::replica::Replica;
 
 /// Enough to skip a node that does not answer, and half of the time that a put may take.

@@ -71,6 +71,12 @@ impl MergedBatches {
         self.0.iter().map(|batch| batch.record_count).sum()
     }
 
+    /// The same batches, none of which names a predecessor.
+    pub(crate) fn without_predecessors(mut self) -> MergedBatches {
+        self.0.iter_mut().for_each(|batch| batch.follows = None);
+        self
+    }
+
     pub(super) fn is_pipelined(&self) -> bool {
         self.0.iter().any(|batch| batch.follows.is_some())
     }

@@ -162,7 +162,7 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
     if let Some(newest) = host.desired.borrow().get(&spec.group) {
         replica.set_spec(newest);
     }
-    replica.check_keys();
+    replica.check_fitness();
     tokio::spawn(supervisor::run(host.clone(), replica));
     Ok(())
 }

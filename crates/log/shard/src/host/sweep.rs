@@ -59,7 +59,7 @@ pub(super) async fn run(host: Arc<Host>) {
         }
         shrink_indexes(&host, &replicas, number);
         host.node.batches.sweep(Instant::now());
-        replicas.iter().for_each(|replica| replica.check_keys());
+        replicas.iter().for_each(|replica| replica.check_fitness());
         replicas
             .iter()
             .filter(|replica| replica.has_open_duties())

@@ -265,6 +265,23 @@ impl QueueTable {
         }
     }
 
+    /// Fits the queues to a log whose batches have changed at the entry `index`. Open records stay only in the batches for
+    /// which `is_data` holds, fresh records are counted again, and a turn that was decided before has no effect.
+    pub(crate) fn realign(&mut self, index: u64, log: LogEnds, is_data: impl Fn(u64) -> bool) {
+        if !self.is_used() {
+            return;
+        }
+        self.applied = index;
+        for queue in self.queues.values_mut() {
+            log.trim.into_iter().for_each(|trimmed| queue.trim(index, trimmed));
+            let gone = Vec::from_iter(queue.open.keys().copied().filter(|place| !is_data(place.index())));
+            gone.into_iter().for_each(|place| queue.set(place, None));
+            queue.version += 1;
+            (queue.fresh, queue.uncounted) = (0, Some(index));
+            queue.note_end(log.last);
+        }
+    }
+
     /// Applies a change. Returns false if it was decided for another state, and has no effect.
     pub(crate) fn apply(&mut self, index: u64, change: &QueueChange, at: UnixMillis, log: LogEnds) -> bool {
         if index <= self.applied {

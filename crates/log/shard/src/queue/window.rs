@@ -21,6 +21,8 @@ pub(super) struct Window {
     /// The log index from which no batch is missing.
     from: u64,
     batches: Vec<(DataEntry, Option<Vec<Decoded>>)>,
+    /// How often the state had been replaced when they were read. Another state may show other batches.
+    replacements: u64,
     /// About the memory of all batches when they are decoded.
     bytes: usize,
     permit: Option<Reservation>,
@@ -30,7 +32,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(page_bytes: usize) -> Window {
-        Window { page_bytes, from: 0, batches: Vec::new(), bytes: 0, permit: None, read_bytes: 0 }
+        Window { page_bytes, from: 0, batches: Vec::new(), replacements: 0, bytes: 0, permit: None, read_bytes: 0 }
     }
 
     /// The first batch from `index` on, with its records; `None` if the log has none.
@@ -39,6 +41,10 @@ impl Window {
         replica: &Replica,
         index: u64,
     ) -> Result<Option<(EntryFacts, &[Decoded])>, ReadError> {
+        let replacements = replica.state().replacements();
+        if std::mem::replace(&mut self.replacements, replacements) != replacements {
+            self.batches.clear();
+        }
         if index < self.from || self.batches.last().is_none_or(|(last, _)| last.facts.index < index) {
             let page = data_from(replica, index, self.page_bytes).await?;
             let memory = |entry: &DataEntry| {

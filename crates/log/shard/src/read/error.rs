@@ -3,6 +3,7 @@
 use thalweg_encryption::KeyError;
 use thalweg_types::{BatchError, NodeId, SequenceNumber};
 
+use crate::agreement::AgreementError;
 use crate::command::EntryFacts;
 use crate::read::ColdError;
 use crate::read::subscriptions::SubscriptionError;
@@ -43,6 +44,9 @@ pub enum ReadError {
     /// The reader requires newer records than this follower can promise.
     #[error("this replica lags or has no contact with its leader: read from the leader")]
     Lagging,
+    /// Records must not be removed from the log now, because a replica may hide some of them.
+    #[error("on hold: {0}")]
+    Held(#[from] AgreementError),
     /// The replica left this node while the read was waiting.
     #[error("the replica is no longer on this node")]
     Gone,

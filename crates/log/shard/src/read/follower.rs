@@ -16,9 +16,13 @@ const APPLY_TIMEOUT: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// See [`thalweg_raft::Group::is_current`].
+    /// See [`thalweg_raft::Group::is_current`]. A follower that hides records is never current.
     pub fn is_current(&self) -> bool {
-        self.group().is_current()
+        self.group().is_current() && !self.is_incomplete_follower()
+    }
+
+    fn is_incomplete_follower(&self) -> bool {
+        self.state().hidden().is_some() && !self.is_leading()
     }
 
     /// The index that another replica must apply to serve a read from `from`; `None` if no whole batch is unread.
@@ -29,6 +33,9 @@ impl Replica {
     }
 
     pub(crate) async fn wait_for_deferred(&self, index: u64) -> Result<(), ReadError> {
+        if index > 0 && self.is_incomplete_follower() {
+            return Err(ReadError::Lagging);
+        }
         let mut applied = self.group().applied();
         let _ = timeout(APPLY_TIMEOUT, applied.wait_for(|applied| *applied >= index)).await;
         if self.applied() >= index { Ok(()) } else { Err(ReadError::Lagging) }

@@ -4,8 +4,8 @@ use thalweg_catalog::ReplicaSpec;
 use thalweg_types::UnixMillis;
 
 use super::{ColdRange, ReadError, data_from};
-use crate::append::NodeLimits;
 use crate::command::EntryFacts;
+use crate::node::NodeLimits;
 use crate::replica::Replica;
 use crate::state::Extent;
 

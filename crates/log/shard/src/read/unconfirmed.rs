@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
+use thalweg_raft::{EntryId, Payload, RestoreError, StateMachine, UnknownCommand};
 
 use super::ReadError;
 use super::data::{Batches, DataEntry};
@@ -74,6 +74,10 @@ impl StateMachine for Collector {
             found.entries.push(entry);
         }
         Ok(response)
+    }
+
+    fn passed(&mut self, entry: EntryId) {
+        self.machine.passed(entry);
     }
 
     fn checkpoint(&self) -> Bytes {

@@ -35,7 +35,7 @@ impl Replica {
     }
 
     /// As [`Self::commit`], for a command that the caller proposes.
-    pub(super) async fn wait_until_applied(
+    pub(crate) async fn wait_until_applied(
         &self,
         proposal: impl Future<Output = Result<Proposal, AppendError>>,
     ) -> Result<Bytes, AppendError> {

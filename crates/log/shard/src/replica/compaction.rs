@@ -88,6 +88,7 @@ impl Replica {
         mark: Option<TombstoneMark>,
         at: UnixMillis,
     ) -> Result<(), BaseError> {
+        self.require_agreement(cut.batch_index).await.map_err(ReadError::Held)?;
         let _only_trim = self.trims.lock().await;
         let mut bounds = self.bounds_at(cut).await?;
         for (partition, bounds) in &mut bounds {

@@ -4,15 +4,16 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
-use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
+use thalweg_raft::{Digest, EntryId, Payload, RestoreError, StateMachine, UnknownCommand, hash_of_part};
 use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMillis, is_encrypted, is_extended};
 use tokio::sync::watch;
 
 use super::withdrawn;
+use crate::agreement::{Span, Standing};
 use crate::calls::SharedTable;
 use crate::calls::table::{CallEntry, CallTable, Stored};
 use crate::command::{CommandError, EntryFacts, ShardCommand};
@@ -41,6 +42,10 @@ pub(crate) struct SharedState {
     feature_level: Arc<AtomicU32>,
     state_changes: watch::Sender<u64>,
     topic_readers: TopicReaders,
+    applied: Mutex<EntryId>,
+    replacements: AtomicU64,
+    /// The records that this replica has found itself to hide, until the repair.
+    hidden: Mutex<Option<Span>>,
 }
 
 impl SharedState {
@@ -57,6 +62,9 @@ impl SharedState {
             feature_level,
             state_changes: watch::Sender::new(0),
             topic_readers: TopicReaders::default(),
+            applied: Mutex::default(),
+            replacements: AtomicU64::new(0),
+            hidden: Mutex::default(),
         })
     }
 
@@ -68,6 +76,36 @@ impl SharedState {
     /// Changes when the shard was sealed, trimmed or placed, or the state was replaced.
     pub(crate) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
+    }
+
+    /// The last applied entry. While an entry is being applied, the state may already include it.
+    pub(crate) fn applied(&self) -> EntryId {
+        *self.applied.lock()
+    }
+
+    /// How often the state was replaced. What was read from the log before may not be valid afterwards.
+    pub(crate) fn replacements(&self) -> u64 {
+        self.replacements.load(Ordering::Acquire)
+    }
+
+    /// Whether replicas may have started from snapshots in ways that nobody has checked since.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.with(|state| state.agreement().standing != Standing::Sound) && self.is_trimmed()
+    }
+
+    /// Whether a new replica would start from a snapshot.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.with(|state| trim_point(state, &self.tables.lock()).is_some())
+    }
+
+    /// The records that this replica has wrongly rejected, as far as its own audit shows.
+    pub(crate) fn hidden(&self) -> Option<Span> {
+        let hidden = *self.hidden.lock();
+        hidden.filter(|_| self.awaits_repair())
+    }
+
+    pub(crate) fn set_hidden(&self, hidden: Option<Span>) {
+        *self.hidden.lock() = hidden;
     }
 
     /// What the readers of partitions share.
@@ -120,6 +158,29 @@ impl SharedState {
         Ok(outcome)
     }
 
+    fn apply_reconcile(&self, index: u64, after: u64, body: &[u8]) -> Result<ApplyOutcome, RestoreError> {
+        if after.checked_add(1) != Some(index) || self.with(ReplicatedState::is_ahead) {
+            return Ok(ApplyOutcome::Superseded);
+        }
+        let (reconciled, mut tables) = decoding(body.len(), || decode(body))?;
+        tables.adopt_later_start(&self.tables.lock());
+        let mut state = self.with(ReplicatedState::clone);
+        let shows_other_entries = state.adopt(index, reconciled);
+        let ledger = (!shows_other_entries).then(|| self.ledger_for(&state));
+        self.replace((state, tables), ledger);
+        self.set_hidden(None);
+        Ok(ApplyOutcome::Done)
+    }
+
+    /// The ledger without the batches that this state has trimmed.
+    fn ledger_for(&self, state: &ReplicatedState) -> Ledger {
+        let mut ledger = self.ledger().clone();
+        if let Some(trimmed) = state.extent().before_local() {
+            ledger.trim(trimmed);
+        }
+        ledger
+    }
+
     /// An estimate of the memory of its producers, queues, commits, bases and lease tables.
     pub(crate) fn memory_bytes(&self) -> usize {
         let open_records = self.with(|state| state.queues().open_records());
@@ -145,6 +206,7 @@ impl SharedState {
         *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.extent().local_first() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
+        self.replacements.fetch_add(1, Ordering::AcqRel);
         self.topic_readers.clear_caches();
         self.state_changes.send_modify(|count| *count += 1);
     }
@@ -153,6 +215,12 @@ impl SharedState {
 fn decode(saved: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> {
     let (tables, state) = TablesState::split(saved).map_err(RestoreError)?;
     Ok((ReplicatedState::decode(state).map_err(|error| RestoreError(error.to_string()))?, tables))
+}
+
+/// The replicated part of another replica's checkpoint.
+pub(crate) fn decode_checkpoint(checkpoint: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> {
+    let (_, checkpoint) = CallTable::split(checkpoint).map_err(RestoreError)?;
+    decode(Ledger::split(checkpoint).map_err(RestoreError)?.1)
 }
 
 fn decode_snapshot(index: u64, snapshot: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> {
@@ -175,7 +243,13 @@ impl StateMachine for ShardMachine {
     fn apply(&mut self, index: u64, payload: &Payload) -> Result<Bytes, UnknownCommand> {
         let unknown = |error: CommandError| UnknownCommand { index, reason: error.to_string() };
         let command = ShardCommand::decode(&payload.head).map_err(unknown)?;
-        if let ShardCommand::Tables { at } = command {
+        if let ShardCommand::Reconcile { after, .. } = command {
+            let outcome = self.0.apply_reconcile(index, after, &payload.body);
+            return outcome.map(|it| it.encode()).map_err(|error| UnknownCommand { index, reason: error.to_string() });
+        }
+        if let ShardCommand::Tables { at } = command
+            && !self.0.with(ReplicatedState::is_ahead)
+        {
             let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
@@ -235,6 +309,20 @@ impl StateMachine for ShardMachine {
         Ok(outcome.encode())
     }
 
+    fn passed(&mut self, entry: EntryId) {
+        *self.0.applied.lock() = entry;
+        if self.0.state.lock().pass(entry) {
+            self.0.tables.lock().rewind(entry.index);
+            self.0.state_changes.send_modify(|count| *count += 1);
+        }
+    }
+
+    fn digest(&self) -> Option<Digest> {
+        let mut digest = self.0.with(ReplicatedState::digest)?;
+        digest.insert("lease tables".to_owned(), hash_of_part(&self.0.with_tables(Bytes::new())));
+        Some(digest)
+    }
+
     fn checkpoint(&self) -> Bytes {
         let level = self.0.feature_level();
         let saved = self.0.with_tables(self.0.with(|state| state.encode_at(level)));
@@ -255,7 +343,12 @@ impl StateMachine for ShardMachine {
     }
 
     fn snapshot(&self) -> Bytes {
-        let saved = self.0.with_tables(self.0.with(|state| state.as_of_trim().encode_at(self.0.feature_level())));
+        let level = self.0.feature_level();
+        let state = self.0.with(|state| match level >= FeatureLevel::AGREEMENT || state.needs_whole_snapshots() {
+            true => state.snapshot(self.0.applied()),
+            false => state.as_of_trim(),
+        });
+        let saved = self.0.with_tables(state.encode_at(level));
         // A replica must not know a call before it has received the entry with the records.
         let through = self.snapshot_index().unwrap_or(0);
         self.0.calls.lock().save_with(through, saved)
@@ -273,12 +366,13 @@ impl StateMachine for ShardMachine {
         // This replica has applied the entries of those calls itself.
         let (_, snapshot) = CallTable::split(snapshot).map_err(RestoreError)?;
         let (snapshot, tables) = decode_snapshot(index, snapshot)?;
+        // Adopting an older state would undo entries. The replicas differ then, which their comparison reports.
+        if snapshot.inherited_through().is_some_and(|through| through <= self.0.applied().index) {
+            return Ok(());
+        }
         let mut state = self.0.with(ReplicatedState::clone);
         state.trim_early(snapshot);
-        let mut ledger = self.0.ledger().clone();
-        if let Some(trimmed) = state.extent().before_local() {
-            ledger.trim(trimmed);
-        }
+        let ledger = self.0.ledger_for(&state);
         self.0.replace((state, tables), Some(ledger));
         Ok(())
     }

@@ -43,6 +43,7 @@ pub(crate) async fn apply_placement(replica: &Replica, placed: Placed, voters: B
     if !may_follow(placed.placement, newest) {
         return Err(format!("placement {} is older than placement {newest} in the log", placed.placement));
     }
+    replica.check_removals(&voters).map_err(|error| error.to_string())?;
     if newest < placed.placement {
         let outcome = tokio::time::timeout(PLACE_TIMEOUT, replica.place(placed)).await;
         let outcome =

@@ -97,6 +97,11 @@ impl Bases {
         growing.or(self.current.as_ref().map(|closed| closed.closing_index)).unwrap_or(0)
     }
 
+    /// Whether the entry at `index` belongs to one of the two bases.
+    pub(crate) fn contains(&self, index: u64) -> bool {
+        self.skip(index) > index || self.current.as_ref().is_some_and(|closed| closed.closing_index == index)
+    }
+
     /// The first log index from `index` on that does not contain records of a base.
     pub(crate) fn skip(&self, index: u64) -> u64 {
         self.both().fold(index, |index, base| {
@@ -135,11 +140,13 @@ impl ReplicatedState {
             return ApplyOutcome::Closed;
         }
         let is_next = match batch.number {
-            0 => self.may_cut_at(batch.cut.index) && batch.cut.index < index,
+            0 => self.is_ahead() || (self.may_cut_at(batch.cut.index) && batch.cut.index < index),
             _ => self.bases.growing.as_ref().is_some_and(|base| base.is_continued_by(&batch)),
         };
         if !is_next || self.rejected_entries.contains(&index) {
-            self.rejected_entries.insert(index);
+            if !self.is_ahead() {
+                self.rejected_entries.insert(index);
+            }
             return ApplyOutcome::Superseded;
         }
         let continued = self.bases.growing.take().filter(|_| batch.number > 0);
@@ -163,11 +170,15 @@ impl ReplicatedState {
         // A loaded log begins with an empty trim just before its first batch. The cut of its source may be earlier.
         let trimmed = self.trim.filter(|trim| trim.record_count > 0).map_or(1, |trim| trim.index);
         let compacted = self.bases.cut.map_or(0, |cut| cut.index).max(self.bases.last_index());
-        self.tiered.is_none() && index >= trimmed.max(compacted)
+        self.tiered.is_none() && index >= trimmed.max(compacted).max(self.agreement.abandoned_base_end)
     }
 
     fn close(&mut self, closed: ClosedBase) {
         let cut = closed.base.cut;
+        if self.is_ahead() {
+            self.bases = Bases { current: Some(Arc::new(closed)), growing: None, ..self.bases };
+            return;
+        }
         for (&partition, bounds) in &closed.closing.bounds {
             self.partitions
                 .raise_to(partition, End { offset: bounds.end.max(bounds.start), latest_ms: bounds.latest_ms });

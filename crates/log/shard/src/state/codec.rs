@@ -29,22 +29,28 @@
 //! From feature level 6, a shard that has had producers begins with what has [expired](super::expiry):
 //! `18 │ through u64 │ was full u8 │ count u32, fingerprints u32 …`. Each of its producers is then
 //! `id u128 │ length u16 │` and a [packed window](super::window).
+//!
+//! From feature level 7, the [agreement](crate::agreement) and what is [inherited](super::inherited) come first:
+//! `19 │ length u32 │ agreement, as JSON │ [term u64 │ index u64 │ last? │ sealed? │ bases]?`.
 
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
+use thalweg_raft::EntryId;
 use thalweg_types::{BaseClosing, BaseCut, BasePosition, ProducerId, UnixMillis};
 
 use super::producers::ProducerWindows;
 use super::window::Window;
-use super::{Base, Bases, ClosedBase, Expired, Hiding, KeyFences, ReplicatedState, ShardSeal, Tiered};
+use super::{Base, Bases, ClosedBase, Expired, Hiding, Inherited, KeyFences, ReplicatedState, ShardSeal, Tiered};
+use crate::agreement::Agreement;
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 use crate::topic::starts::StartOffsets;
 
+const WITH_AGREEMENT: u8 = 19;
 const WITH_PACKED_PRODUCERS: u8 = 18;
 const WITH_KEY_FENCES: u8 = 17;
 const WITH_BASES: u8 = 16;
@@ -75,14 +81,16 @@ impl ReplicatedState {
     /// The state as bytes, in the smallest format that a cluster at this level can read.
     pub(crate) fn encode_at(&self, level: FeatureLevel) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
-        let windows = self.producers.windows();
-        let is_packed = self.expired.through > 0 || (level >= FeatureLevel::AGEING && !windows.is_empty());
+        if self.needs_whole_snapshots() {
+            to.put_u8(WITH_AGREEMENT);
+            self.agreement.encode(&mut to);
+            put_option(&mut to, self.inherited.as_deref(), put_inherited);
+        }
+        let has_producers = !self.producers.windows().is_empty();
+        let is_packed = self.expired.through > 0 || (level >= FeatureLevel::AGEING && has_producers);
         if is_packed {
             to.put_u8(WITH_PACKED_PRODUCERS);
-            to.put_u64_le(self.expired.through);
-            to.put_u8(self.expired.was_full.into());
-            to.put_u32_le(self.expired.fingerprints.len() as u32);
-            self.expired.fingerprints.iter().for_each(|fingerprint| to.put_u32_le(*fingerprint));
+            put_expired(&mut to, &self.expired);
         }
         if self.key_fences.newest() > 0 {
             to.put_u8(WITH_KEY_FENCES);
@@ -100,10 +108,7 @@ impl ReplicatedState {
         if self.generation > 0 || self.hiding.is_some() {
             to.put_u8(WITH_HIDING);
             to.put_u32_le(self.generation);
-            put_option(&mut to, self.hiding, |to, hiding| {
-                to.put_u64_le(hiding.index);
-                put_option(to, hiding.deleted, put_facts);
-            });
+            put_option(&mut to, self.hiding, put_hiding);
         }
         if let Some(index) = self.first_extended {
             to.put_u8(WITH_EXTENDED);
@@ -129,24 +134,15 @@ impl ReplicatedState {
         }
         put_option(&mut to, self.trim, put_facts);
         put_option(&mut to, self.last, put_facts);
-        put_option(&mut to, self.sealed, |to, sealed| {
-            to.put_u64_le(sealed.index);
-            to.put_u64_le(sealed.reshard);
-            to.put_u64_le(sealed.at.0);
-        });
+        put_option(&mut to, self.sealed, put_seal);
         to.put_u32_le(self.rejected_entries.len() as u32);
         self.rejected_entries.iter().for_each(|index| to.put_u64_le(*index));
-        to.put_u32_le(windows.len() as u32);
-        for (producer, window) in windows {
-            to.put_u128_le(producer.0);
-            put_window(&mut to, window, is_packed);
-        }
+        put_producers(&mut to, &self.producers, is_packed);
         if version >= VERSION_WITHOUT_QUEUES {
             codec::put_all(&mut to, &self.cursors);
         }
         if let Some(tiered) = self.tiered {
-            put_facts(&mut to, tiered.last);
-            [tiered.records, tiered.bytes, tiered.expired_bytes].into_iter().for_each(|number| to.put_u64_le(number));
+            put_tiered(&mut to, tiered);
             put_option(&mut to, self.producers_until, BytesMut::put_u64_le);
             to.put_u8(u8::from(self.queues.is_used()));
         }
@@ -158,6 +154,13 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut agreement = Agreement::default();
+        let mut inherited = None;
+        if let Some(rest) = from.strip_prefix(&[WITH_AGREEMENT]) {
+            from = rest;
+            agreement = Agreement::decode(&mut from).ok_or(StateCodecError("agreement"))?;
+            inherited = get_option(&mut from, get_inherited)?.map(Box::new);
+        }
         let is_packed = from.starts_with(&[WITH_PACKED_PRODUCERS]);
         from.advance(usize::from(is_packed));
         let expired = if is_packed { get_expired(&mut from)? } else { Expired::default() };
@@ -210,11 +213,7 @@ impl ReplicatedState {
         };
         let trim = get_option(&mut from, get_facts)?;
         let last = get_option(&mut from, get_facts)?;
-        let sealed = get_option(&mut from, |from| {
-            need(from, 24, "seal")?;
-            let (index, reshard) = (from.get_u64_le(), from.get_u64_le());
-            Ok(ShardSeal { index, reshard, at: UnixMillis(from.get_u64_le()) })
-        })?;
+        let sealed = get_option(&mut from, get_seal)?;
         let void_count = get_count(&mut from, 8, "void entries")?;
         let rejected_entries = (0..void_count).map(|_| from.get_u64_le()).collect();
         let producers = get_producers(&mut from, is_packed)?;
@@ -251,11 +250,64 @@ impl ReplicatedState {
             has_large_headers,
             bases,
             key_fences,
+            agreement,
+            inherited,
         })
     }
 }
 
-fn put_bases(to: &mut BytesMut, bases: &Bases) {
+fn put_inherited(to: &mut BytesMut, inherited: &Inherited) {
+    to.put_u64_le(inherited.through.term);
+    to.put_u64_le(inherited.through.index);
+    put_option(to, inherited.last, put_facts);
+    put_option(to, inherited.sealed, put_seal);
+    put_bases(to, &inherited.bases);
+}
+
+fn get_inherited(from: &mut &[u8]) -> Result<Inherited, StateCodecError> {
+    Ok(Inherited {
+        through: EntryId { term: get_index(from)?, index: get_index(from)? },
+        last: get_option(from, get_facts)?,
+        sealed: get_option(from, get_seal)?,
+        bases: get_bases(from)?,
+    })
+}
+
+pub(super) fn put_seal(to: &mut BytesMut, sealed: ShardSeal) {
+    [sealed.index, sealed.reshard, sealed.at.0].into_iter().for_each(|number| to.put_u64_le(number));
+}
+
+fn get_seal(from: &mut &[u8]) -> Result<ShardSeal, StateCodecError> {
+    need(from, 24, "seal")?;
+    Ok(ShardSeal { index: from.get_u64_le(), reshard: from.get_u64_le(), at: UnixMillis(from.get_u64_le()) })
+}
+
+pub(super) fn put_hiding(to: &mut BytesMut, hiding: Hiding) {
+    to.put_u64_le(hiding.index);
+    put_option(to, hiding.deleted, put_facts);
+}
+
+pub(super) fn put_tiered(to: &mut BytesMut, tiered: Tiered) {
+    put_facts(to, tiered.last);
+    [tiered.records, tiered.bytes, tiered.expired_bytes].into_iter().for_each(|number| to.put_u64_le(number));
+}
+
+pub(super) fn put_expired(to: &mut BytesMut, expired: &Expired) {
+    to.put_u64_le(expired.through);
+    to.put_u8(expired.was_full.into());
+    to.put_u32_le(expired.fingerprints.len() as u32);
+    expired.fingerprints.iter().for_each(|fingerprint| to.put_u32_le(*fingerprint));
+}
+
+pub(super) fn put_producers(to: &mut BytesMut, producers: &ProducerWindows, is_packed: bool) {
+    to.put_u32_le(producers.windows().len() as u32);
+    for (producer, window) in producers.windows() {
+        to.put_u128_le(producer.0);
+        put_window(to, window, is_packed);
+    }
+}
+
+pub(super) fn put_bases(to: &mut BytesMut, bases: &Bases) {
     put_option(to, bases.cut, |to, cut| cut.encode(to));
     put_option(to, bases.current.as_deref(), |to, closed| {
         put_base(to, &closed.base);
@@ -364,7 +416,7 @@ fn get_producers(from: &mut &[u8], is_packed: bool) -> Result<ProducerWindows, S
     Ok(producers)
 }
 
-fn put_option<T>(to: &mut BytesMut, value: Option<T>, put: impl Fn(&mut BytesMut, T)) {
+pub(super) fn put_option<T>(to: &mut BytesMut, value: Option<T>, put: impl Fn(&mut BytesMut, T)) {
     to.put_u8(u8::from(value.is_some()));
     if let Some(value) = value {
         put(to, value);
@@ -382,7 +434,7 @@ fn get_option<T>(
     }
 }
 
-fn put_facts(to: &mut BytesMut, facts: EntryFacts) {
+pub(super) fn put_facts(to: &mut BytesMut, facts: EntryFacts) {
     to.put_u64_le(facts.index);
     to.put_u64_le(facts.arrived.0);
     to.put_u32_le(facts.record_count);

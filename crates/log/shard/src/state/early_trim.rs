@@ -1,7 +1,6 @@
 //! How a follower with a full disk adopts a trim that it has not received yet. Pure.
 //!
-//! A snapshot contains the newest value of everything except the end of the log, the producers and the bases. A new replica
-//! rebuilds those from the log. A follower that has already applied that part of the log keeps its own instead.
+//! The follower takes the snapshot like a new replica, but keeps what it has already followed of the log after the trim point.
 //!
 //! Holds: the remaining entries lead to the same state as on all other replicas.
 
@@ -14,12 +13,12 @@ impl ReplicatedState {
         let first = self.extent().local_first();
         self.sealed = own.sealed;
         self.bases.growing = own.bases.growing.filter(|base| base.indexes.first().is_some_and(|index| *index >= first));
-        if let Some(last) = own.last.filter(|last| last.index >= first) {
-            self.last = Some(last);
-            self.producers_until.take_if(|until| *until <= last.index);
+        self.last = own.last.filter(|last| last.index >= first).or(self.last);
+        if self.is_ahead() {
+            return;
         }
-        // The snapshots of tiered and compacted shards include the producers.
-        if self.tiered.is_none() && self.bases.cut.is_none() {
+        self.producers_until.take_if(|until| own.last.is_some_and(|last| *until <= last.index));
+        if !self.keeps_producers_in_legacy_snapshots() {
             self.producers = own.producers;
             self.producers.forget_through(first - 1);
         }

@@ -6,6 +6,8 @@
 //! Holds: every batch after a fence was written under that epoch or a later one. Applying a fence again changes nothing,
 //! so a snapshot can contain all fences.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, BufMut, BytesMut};
 use thalweg_catalog::KeyEpochs;
 
@@ -45,6 +47,18 @@ impl KeyFences {
             self.0.remove(1);
         }
         self.0.push(Fence { epoch, last_batch });
+    }
+
+    /// Moves the fences of these epochs behind the given batches, unless they are there already.
+    pub(super) fn raise(&mut self, last_batches: &BTreeMap<u64, u64>) {
+        for fence in &mut self.0 {
+            fence.last_batch = fence.last_batch.max(last_batches.get(&fence.epoch).copied().unwrap_or(0));
+        }
+    }
+
+    /// Moves the fences that followed lost batches to the end of the log.
+    pub(super) fn rewind(&mut self, last_batch: u64) {
+        self.0.iter_mut().for_each(|fence| fence.last_batch = fence.last_batch.min(last_batch));
     }
 
     pub(super) fn encode(&self, to: &mut BytesMut) {

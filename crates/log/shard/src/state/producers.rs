@@ -137,7 +137,7 @@ impl ProducerWindows {
     }
 
     /// Notes a batch that was written. Its index must not be below an earlier one.
-    pub(super) fn remember(&mut self, tag: ProducerTag, facts: EntryFacts) {
+    pub(crate) fn remember(&mut self, tag: ProducerTag, facts: EntryFacts) {
         let window = self.windows.entry(tag.producer).or_default();
         self.by_last_index.remove(&(window.last_index(), tag.producer));
         self.packed_bytes -= window.bytes().len();
@@ -146,15 +146,35 @@ impl ProducerWindows {
         self.packed_bytes += window.bytes().len();
         self.by_last_index.insert((facts.index, tag.producer));
         if self.windows.len() > self.producers_max
-            && let Some((_, silent)) = self.by_last_index.pop_first()
+            && let Some(&(_, silent)) = self.by_last_index.first()
         {
-            self.packed_bytes -= self.windows.remove(&silent).map_or(0, |window| window.bytes().len());
+            self.forget(silent);
         }
     }
 
     /// Forgets all batches up to and including `index`.
     pub(super) fn forget_through(&mut self, index: u64) {
         self.keep_from(|_| index + 1);
+    }
+
+    /// Forgets all batches from `index` on.
+    pub(crate) fn forget_from(&mut self, index: u64) {
+        let windows =
+            std::mem::replace(self, ProducerWindows::bounded(self.window_batches, self.producers_max)).windows;
+        for (producer, window) in windows {
+            let kept = Window::of(window.newest_first().filter(|(_, facts)| facts.index < index));
+            if !kept.bytes().is_empty() {
+                self.restore_window(producer, kept);
+            }
+        }
+    }
+
+    /// Forgets all batches of a producer.
+    pub(crate) fn forget(&mut self, producer: ProducerId) {
+        if let Some(window) = self.windows.remove(&producer) {
+            self.by_last_index.remove(&(window.last_index(), producer));
+            self.packed_bytes -= window.bytes().len();
+        }
     }
 
     /// Keeps the batches of each window from an index on, and the producers that still have any.

@@ -154,6 +154,8 @@ impl Model {
             | ShardCommand::ExpireProducers { .. }
             | ShardCommand::AppendCalls { .. }
             | ShardCommand::Attempts { .. }
+            | ShardCommand::Agreement { .. }
+            | ShardCommand::Reconcile { .. }
             | ShardCommand::KeyFence { .. }
             | ShardCommand::DeleteRecords { .. } => ApplyOutcome::Done,
             ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }

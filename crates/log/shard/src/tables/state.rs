@@ -62,6 +62,18 @@ impl TablesState {
         Ok(thalweg_proto::encode(&WriteTablesResponse { answers }).into())
     }
 
+    /// Applies the entries after `index` again, because those that the tables include were lost. Their writes stay.
+    pub(crate) fn rewind(&mut self, index: u64) {
+        self.applied = self.applied.min(index);
+        self.mark = self.mark.min(index);
+    }
+
+    /// Takes over the trim point of another replica, if that is later.
+    pub(crate) fn adopt_later_start(&mut self, other: &TablesState) {
+        self.trimmed = self.trimmed.max(other.trimmed);
+        self.mark = self.mark.max(self.trimmed);
+    }
+
     /// The saved state of a shard together with its tables, if it has any. Little endian:
     ///
     /// ```text

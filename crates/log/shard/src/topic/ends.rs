@@ -63,6 +63,24 @@ impl PartitionEnds {
         self.ends.entry(partition).and_modify(|end| *end = end.max(least)).or_insert(least);
     }
 
+    /// Raises all ends to those of another replica.
+    pub(crate) fn raise_all(&mut self, other: &PartitionEnds) {
+        other.ends.iter().for_each(|(partition, end)| self.raise_to(*partition, *end));
+        self.until = self.until.max(other.until);
+    }
+
+    /// Lowers the ends of a closed shard to the offsets at which its children begin.
+    pub(crate) fn end_before(&mut self, continued: &BTreeMap<Partition, u64>) {
+        for (partition, end) in &mut self.ends {
+            end.offset = end.offset.min(continued.get(partition).copied().unwrap_or(u64::MAX));
+        }
+    }
+
+    /// Checks the batches after `index` again, because those that the ends include were lost.
+    pub(crate) fn rewind(&mut self, index: u64) {
+        self.until = self.until.min(index);
+    }
+
     /// The end of a partition of this shard. A start offset may have been set among the offsets of its parents.
     pub(crate) fn get(&self, shard: &TopicShard, partition: Partition) -> End {
         let inherited = End { offset: shard.inherited_offset(partition), latest_ms: i64::MIN };

@@ -29,30 +29,35 @@ impl Appender {
         // A follower redirects the client without waiting for a key.
         self.leading_term()?;
         let key = self.node.options.keyring.write_key(spec.stream_id, version).await.map_err(|error| {
-            self.check_keys();
+            self.check_fitness();
             self.unless_handing_over(error.into())
         })?;
         Ok(WriteKey { key: Some(key), epoch })
     }
 
-    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream.
-    pub(crate) fn check_keys(&self) {
+    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream, or the replica hides records.
+    pub(crate) fn check_fitness(&self) {
+        let by_records = if self.state.hidden().is_some() { Fitness::OldRecordsUnreadable } else { Fitness::Fit };
+        self.group.set_fitness(self.fitness_by_keys().max(by_records));
+    }
+
+    fn fitness_by_keys(&self) -> Fitness {
         let spec = self.spec.borrow().clone();
         if spec.key_epoch == 0 {
-            return;
+            return Fitness::Fit;
         }
         let keyring = &self.node.options.keyring;
         // A key service that has not answered its first call yet is given time.
         let lacks_current = spec.encryption_key.iter().any(|key| keyring.can_write(key).now_or_never() == Some(false));
         let stream = self.node.catalog().and_then(|catalog| catalog.stream_by_id(spec.stream_id).cloned());
         let mut retired = stream.iter().flat_map(|stream| &stream.encryption.retired);
-        self.group.set_fitness(match lacks_current {
+        match lacks_current {
             true => Fitness::KeyMissing,
             false if retired.any(|old| old.key.fingerprint.is_some() && !keyring.has(&old.key)) => {
                 Fitness::OldRecordsUnreadable
             }
             false => Fitness::Fit,
-        });
+        }
     }
 
     /// Makes the client retry if the error is this node's own, and a fitter replica is about to take over.

@@ -1,0 +1,262 @@
+//! Gives all replicas of a shard one state again, and restores the records that some of them have wrongly rejected.
+//!
+//! ```text
+//!   fetch the states ─► audit the log ─► pause ─► fetch, audit the rest ─► Reconcile ─► copies
+//! ```
+//! Release 0.3.0 left replicas that reject pipelined batches, if they started from a
+//! [snapshot without producers](crate::state). The bytes are still in the log. So each shard that was trimmed below feature
+//! level 7 is repaired once, whether or not its replicas differ: all of them may be wrong in the same way. The log is read
+//! only if a replica has rejected an entry. The same steps reconcile replicas after a recovery, and for an operator.
+//!
+//! Holds: the command carries results, so no replica has to audit anything in order to apply it. It takes effect only if it
+//! directly follows the entry at which the states were fetched. Other commands wait for at most [`PAUSE_MAX`].
+
+mod audit;
+pub(super) mod copies;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use thalweg_catalog::{ConsumerGroup, FeatureLevel};
+use thalweg_raft::{Page, Proposal, ReadError as LogError};
+use thalweg_types::{BatchOffsets, NodeId, Partition, is_extended};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+use super::{AgreementError, Gap, Span, Standing};
+use crate::command::ShardCommand;
+use crate::queue::Place;
+use crate::replica::Replica;
+use crate::replica::machine::decode_checkpoint;
+use crate::state::{ApplyOutcome, ReplicatedState, Verdicts};
+use crate::tables::decoding;
+use crate::tables::state::TablesState;
+use audit::{Audit, Served};
+use copies::AppendCopy;
+
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The pause begins once the audit lacks no more entries than this, or after so many rounds.
+const PAUSED_ENTRIES_MAX: u64 = 256;
+const ROUNDS_MAX: usize = 8;
+/// Logs that a node reads for audits at the same time.
+const AUDITS_MAX: usize = 2;
+const PAGE_BYTES: usize = 1024 * 1024;
+/// A log entry can have more, whatever the size of a segment.
+const STATE_BYTES_MAX: usize = 40 * 1024 * 1024;
+
+/// What the repairs of a node share.
+pub(crate) struct Repairs {
+    audits: Semaphore,
+    append_copy: OnceLock<AppendCopy>,
+}
+
+impl Default for Repairs {
+    fn default() -> Repairs {
+        Repairs { audits: Semaphore::new(AUDITS_MAX), append_copy: OnceLock::new() }
+    }
+}
+
+type States = BTreeMap<NodeId, (ReplicatedState, TablesState)>;
+
+/// An audit that has read the log up to `next`.
+struct Scan<'n> {
+    audit: Audit,
+    next: u64,
+    _permit: SemaphorePermit<'n>,
+}
+
+fn failed(cause: impl ToString) -> AgreementError {
+    AgreementError::Failed(cause.to_string())
+}
+
+impl Replica {
+    /// Commits one state for all replicas. The caller holds the turn.
+    pub(super) async fn repair(&self, trusted: NodeId) -> Result<(), AgreementError> {
+        let term = self.term_as_judge()?;
+        if !self.members().contains(&trusted) {
+            return Err(failed(format!("node {trusted} has no replica of the shard")));
+        }
+        let mut scan = None;
+        for _ in 0..ROUNDS_MAX {
+            let index = self.applied();
+            let states = self.fetch_states(index, trusted).await?;
+            self.advance(&mut scan, &states, trusted, index).await?;
+            if scan.is_none() || self.applied() - index <= PAUSED_ENTRIES_MAX {
+                break;
+            }
+        }
+        let proposal = timeout(PAUSE_MAX, self.propose_reconcile(term, trusted, scan)).await;
+        let proposal =
+            proposal.map_err(|_| failed("the replicas are too slow to be reconciled while writes wait"))??;
+        match ApplyOutcome::decode(&self.wait_until_applied(async { Ok(proposal) }).await?) {
+            ApplyOutcome::Done => Ok(()),
+            _ => Err(failed("the shard's voters changed while it was being reconciled; try again")),
+        }
+    }
+
+    async fn propose_reconcile<'n>(
+        &'n self,
+        term: u64,
+        trusted: NodeId,
+        mut scan: Option<Scan<'n>>,
+    ) -> Result<Proposal, AgreementError> {
+        let pause = self.group().pause().await;
+        let after = pause.drain(term).await?;
+        let states = self.fetch_states(after, trusted).await?;
+        self.advance(&mut scan, &states, trusted, after).await?;
+        let (state, mut tables) = states[&trusted].clone();
+        let continued = self.offsets_of_children(&state)?;
+        let verdicts = scan.map(|scan| self.finish(scan, &states, &continued));
+        let at = self.node().clock.now();
+        let gap = verdicts.as_ref().and_then(|verdicts| {
+            let (span, moved_records) = (verdicts.restored?, verdicts.moved_records);
+            let readers = self.readers_beyond(span, &states);
+            Some(Gap { span, moved_records, readers, repaired_at: at, is_acknowledged: false })
+        });
+        let mut state = state.reconciled(after + 1, states.values().map(|(state, _)| state), verdicts, &continued);
+        if let Some(gap) = gap {
+            let spec = self.spec();
+            tracing::warn!(stream = %spec.stream, shard = %spec.shard, ?gap, "restoring records that a replica has hidden");
+            state.report(gap);
+        }
+        states.values().for_each(|(_, other)| tables.adopt_later_start(other));
+        let body = tables.save_with(state.encode_at(FeatureLevel::AGREEMENT));
+        if body.len() > STATE_BYTES_MAX {
+            return Err(failed(format!("the shard's state exceeds {STATE_BYTES_MAX} bytes; delete unused readers")));
+        }
+        let payload = ShardCommand::Reconcile { after, at }.to_payload(body, self.node().feature_level());
+        Ok(pause.propose_in(term, payload.map_err(failed)?).await?)
+    }
+
+    /// The states of the replicas that have applied `index`. Fails unless that includes every voter that may return.
+    async fn fetch_states(&self, index: u64, trusted: NodeId) -> Result<States, AgreementError> {
+        let mut states = States::new();
+        for (node, saved) in self.group().states(&self.members(), index).await {
+            let state = decoding(saved.checkpoint.len(), || decode_checkpoint(&saved.checkpoint)).map_err(failed)?;
+            states.extend((!state.0.is_ahead()).then_some((node, state)));
+        }
+        let mut needed = self.lasting_voters().into_iter().chain([trusted, self.node_id()]);
+        match needed.find(|node| !states.contains_key(node)) {
+            Some(node) => Err(failed(format!("the replica on node {node} is down or has not caught up"))),
+            None => Ok(states),
+        }
+    }
+
+    /// Audits the entries up to `through`, if any replica has rejected one.
+    async fn advance<'n>(
+        &'n self,
+        scan: &mut Option<Scan<'n>>,
+        states: &States,
+        trusted: NodeId,
+        through: u64,
+    ) -> Result<(), AgreementError> {
+        let all = || states.values().map(|(state, _)| state);
+        let first = all().map(|state| state.extent().local_first()).max().unwrap_or(1);
+        // An audit that a trim has overtaken would take the trimmed predecessors for missing.
+        scan.take_if(|scan| scan.next < first);
+        if scan.is_none() && all().any(|state| state.last_rejected(through) >= Some(first)) {
+            let _permit = self.node().repairs.audits.acquire().await.map_err(failed)?;
+            let is_first_repair = states[&self.node_id()].0.agreement().standing == Standing::Unchecked;
+            let audit = Audit::new(first, states[&trusted].0.producers().clone(), is_first_repair);
+            *scan = Some(Scan { audit, next: first, _permit });
+        }
+        let Some(scan) = scan else { return Ok(()) };
+        while scan.next <= through {
+            let page = self.read_log(scan.next, PAGE_BYTES).await?;
+            for entry in page.entries.iter().take_while(|entry| entry.index <= through) {
+                let command = ShardCommand::decode(&entry.payload.head).map_err(failed)?;
+                let has_offsets = command.appended().is_some() && is_extended(&entry.payload.body);
+                let offsets = has_offsets.then(|| BatchOffsets::of(&entry.payload.body)).transpose().map_err(failed)?;
+                let served = Served::by(all().map(|state| state.is_data(entry.index)));
+                scan.audit.add(entry.index, &command, offsets.unwrap_or_default(), served);
+            }
+            scan.next = page.next_index.min(through + 1);
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    fn finish(&self, scan: Scan<'_>, states: &States, continued: &BTreeMap<Partition, u64>) -> Verdicts {
+        let first = states.values().map(|(state, _)| state.extent().local_first()).max().unwrap_or(1);
+        scan.audit.finish(first, self.spec().dropped_until.unwrap_or_default(), continued)
+    }
+
+    /// The applied commands from an index on, whether the state accepts them or not.
+    async fn read_log(&self, from: u64, max_bytes: usize) -> Result<Page, AgreementError> {
+        loop {
+            match self.group().read(from, max_bytes).await {
+                Err(LogError::Corrupt { index }) => self.group().repair(index).await.map_err(failed)?,
+                page => return page.map_err(failed),
+            }
+        }
+    }
+
+    /// The offsets at which the children of a sealed shard begin. A leader that hid records has reported them too low.
+    fn offsets_of_children(&self, state: &ReplicatedState) -> Result<BTreeMap<Partition, u64>, AgreementError> {
+        let spec = self.spec();
+        let Some(own) = spec.topic.as_ref().filter(|_| state.sealed().is_some()) else { return Ok(BTreeMap::new()) };
+        if !spec.closed {
+            return Err(failed("the shard is being split or merged"));
+        }
+        let catalog = self.node().catalog();
+        let Some(stream) = catalog.as_ref().and_then(|catalog| catalog.stream_by_id(spec.stream_id)) else {
+            return Ok(BTreeMap::new());
+        };
+        let mut continued = BTreeMap::new();
+        for child in stream.children_of(spec.shard).into_iter().filter_map(|child| stream.topic_shard(child)) {
+            let first = |partition| child.inherited_offset(partition).max(child.offset_floor(partition));
+            let shared = child.own.clone().filter(|partition| own.own.contains(partition));
+            continued.extend(shared.map(|partition| (partition, first(partition))));
+        }
+        Ok(continued)
+    }
+
+    /// The readers of the stream, except those that cannot have reached these records on any replica.
+    fn readers_beyond(&self, span: Span, states: &States) -> Vec<String> {
+        let spec = self.spec();
+        let may_have_passed = |group: &ConsumerGroup, state: &ReplicatedState| {
+            if group.is_queue() {
+                let queue = state.queues().get(group.generation);
+                return queue.is_some_and(|queue| queue.next > Place::new(span.first_index, 0));
+            }
+            // A reader that is running may be ahead of its position, and Kafka's consumers show no sign of running.
+            let cursor = state.cursors().get(&group.name);
+            group.is_kafka
+                || cursor.is_some_and(|it| {
+                    !it.released || it.finished || it.done.is_some_and(|done| done.index >= span.first_index)
+                })
+        };
+        let catalog = self.node().catalog();
+        let stream = catalog.as_ref().and_then(|catalog| catalog.stream_by_id(spec.stream_id));
+        let groups = stream.into_iter().flat_map(|stream| stream.groups.values());
+        let passed = groups.filter(|group| states.values().any(|(state, _)| may_have_passed(group, state)));
+        BTreeSet::from_iter(passed.map(|group| group.name.clone())).into_iter().collect()
+    }
+
+    /// Whether this replica has rejected entries that may be wrong, and has not audited them.
+    pub(super) fn needs_own_audit(&self) -> bool {
+        let applied = self.applied();
+        let (newest, first, standing) = self
+            .state()
+            .with(|state| (state.last_rejected(applied), state.extent().local_first(), state.agreement().standing));
+        match self.state().hidden() {
+            Some(hidden) => hidden.first_index < first,
+            None => {
+                standing == Standing::Unchecked && first > 1 && newest > Some(self.agreement_keeper.audited_through())
+            }
+        }
+    }
+
+    /// Finds the records that this replica hides, so that it can report them and avoid readers. It changes no state.
+    pub(super) async fn audit_own_log(&self) -> Result<(), AgreementError> {
+        let (me, through) = (self.node_id(), self.applied());
+        let states = States::from([(me, (self.state().with(ReplicatedState::clone), TablesState::default()))]);
+        let mut scan = None;
+        self.advance(&mut scan, &states, me, through).await?;
+        self.state().set_hidden(scan.and_then(|scan| self.finish(scan, &states, &BTreeMap::new()).restored));
+        self.agreement_keeper.note_audit(through);
+        self.check_fitness();
+        Ok(())
+    }
+}
