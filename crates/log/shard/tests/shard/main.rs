@@ -1,6 +1,7 @@
 //! Shard replicas on real Raft groups, with gRPC on loopback, the real write-ahead log, the memory record
 //! store, and a clock that the test sets.
 
+mod agreement;
 mod append;
 mod compaction;
 mod cursors;
