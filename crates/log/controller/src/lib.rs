@@ -63,7 +63,7 @@ pub use membership::Membership;
 pub use membership::moves::Moves;
 pub use membership::past::OwnRun;
 pub use options::{Advertised, Options};
-pub use problems::{Problem, Problems, Severity, Topic};
+pub use problems::{DetailedProblem, Problem, Problems, Severity, Topic};
 pub use profiles::NodeProfile;
 pub use replicas::{Presence, ReplicaCounts};
 pub use services::backup::{BackupApi, EarlierBackupCheck};

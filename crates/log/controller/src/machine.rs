@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_catalog::{Applied, Catalog, Command, DecodeError, EventLog, Outcome, Proposed};
-use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
+use thalweg_raft::{Digest, Payload, RestoreError, StateMachine, UnknownCommand};
 use thalweg_types::UnixMillis;
 use tokio::sync::watch;
 
@@ -30,6 +30,8 @@ const SNAPSHOT_COMMANDS: u64 = 200;
 const SNAPSHOT_BYTES_PER_COMMAND_BYTE: u64 = 8;
 /// Bytes in front of the catalog in a checkpoint: the applied index.
 const INDEX_BYTES: usize = 8;
+/// The one part of the digest. Versions may encode the same catalog differently, so only equal ones are compared.
+const DIGEST_PART: &str = concat!("content in version ", env!("CARGO_PKG_VERSION"));
 
 /// The entry that carries a command.
 pub(crate) fn payload(command: &Command, proposed: &Proposed) -> Payload {
@@ -139,6 +141,11 @@ impl StateMachine for CatalogMachine {
         Ok(answer)
     }
 
+    /// Without the event log, whose texts depend on the version that applied each command.
+    fn digest(&self) -> Option<Digest> {
+        Some(Digest::from([(DIGEST_PART.to_owned(), self.catalog.digest())]))
+    }
+
     fn checkpoint(&self) -> Bytes {
         let mut bytes = self.applied.to_be_bytes().to_vec();
         bytes.extend(self.catalog.encode_with(&self.log));
@@ -205,6 +212,10 @@ mod tests {
         assert_eq!((restored.apply(251, &next), installed.apply(251, &next)), (answer.clone(), answer));
         assert!(restored.snapshot_index() >= Some(from), "a snapshot index never falls");
         assert_eq!((&restored.log, &installed.log), (&whole.log, &whole.log));
+        assert_eq!([restored.digest(), installed.digest()], [whole.digest(), whole.digest()]);
+        restored.apply(252, &register(1_000)).unwrap();
+        installed.apply(252, &register(1_001)).unwrap();
+        assert_ne!(restored.digest(), installed.digest());
         assert_eq!((whole.log.last_number(), *whole.events.borrow() == Arc::new(whole.log.clone())), (251, true));
     }
 

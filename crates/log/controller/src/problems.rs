@@ -5,7 +5,7 @@
 //!
 //! Holds: each topic is set from one place, because a call replaces all problems of its topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,6 +16,24 @@ pub use thalweg_proto::v1::ProblemTopic as Topic;
 use thalweg_types::{KeyFingerprint, NodeId, StreamId, StreamName};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
+
+use crate::NodeProblems;
+
+/// The action of callers who may administer the cluster.
+const ADMINISTER: &str = "AdministerCluster";
+
+/// An error of which not every caller may see everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DetailedProblem {
+    /// The id and the name of its stream. Only callers who may see the stream learn the name.
+    pub stream: Option<(StreamId, String)>,
+    /// Set if several nodes report the same problem, which is then shown once.
+    pub subject: Option<String>,
+    /// For every caller.
+    pub text: String,
+    /// Further sentences for administrators; may be empty.
+    pub admin_text: String,
+}
 
 /// How urgent a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,13 +72,19 @@ impl Problem {
     }
 
     /// The problem as the public API shows it to a caller.
-    pub(crate) fn present(&self, node: NodeId, permit: &CallerPermit) -> NodeProblem {
+    fn present(&self, node: NodeId, permit: &CallerPermit) -> NodeProblem {
         NodeProblem { node_id: node.0, topic: self.0.topic, is_warning: self.0.is_warning, text: self.shown_to(permit) }
     }
 
     /// The text for a caller, which names the stream or tenant only if the caller may know it.
     fn shown_to(&self, permit: &CallerPermit) -> String {
-        let text = &self.0.text;
+        let text = &match &self.0 {
+            peer::Problem { text, admin_text, .. } if admin_text.is_empty() => text.clone(),
+            peer::Problem { text, admin_text, .. } if permit.covers(Shown::Action(ADMINISTER, None)) => {
+                format!("{text}. {admin_text}")
+            }
+            peer::Problem { text, .. } => format!("{text}. An administrator's `thalweg status` shows the remedy"),
+        };
         if self.0.stream_id.is_some_and(|id| permit.covers(Shown::Stream(StreamId(id)))) {
             return format!("stream `{}`: {text}", self.0.stream_name);
         }
@@ -72,6 +96,15 @@ impl Problem {
             _ => format!("access key `{tenant}` {text}"),
         }
     }
+}
+
+/// The problems of all nodes as the public API shows them to a caller. Of those with one subject, only the first is shown.
+pub(crate) fn present(problems: &NodeProblems, permit: &CallerPermit) -> Vec<NodeProblem> {
+    let mut subjects = BTreeSet::new();
+    let all = problems.iter().flat_map(|(node, of_node)| of_node.iter().map(move |problem| (*node, problem)));
+    all.filter(|(_, Problem(problem))| problem.subject.is_empty() || subjects.insert((problem.topic, &problem.subject)))
+        .map(|(node, problem)| problem.present(node, permit))
+        .collect()
 }
 
 /// Sends each problem also in the form that earlier versions read. They show every plain text to every caller and as an
@@ -131,6 +164,17 @@ impl Problems {
             Problem(peer::Problem { stream_id, stream_name: name.unwrap_or_default(), ..warning })
         });
         self.replace(topic, warnings.collect());
+    }
+
+    /// Sets all problems of a topic as errors with details.
+    pub fn set_detailed(&self, topic: Topic, problems: Vec<DetailedProblem>) {
+        let problems = problems.into_iter().map(|DetailedProblem { stream, subject, text, admin_text }| {
+            let (stream_id, stream_name) = stream.map(|(id, name)| (id.0, name)).unzip();
+            let Problem(error) = Problem::new(topic, Severity::Error, text);
+            let (stream_name, subject) = (stream_name.unwrap_or_default(), subject.unwrap_or_default());
+            Problem(peer::Problem { stream_id, stream_name, subject, admin_text, ..error })
+        });
+        self.replace(topic, problems.collect());
     }
 
     /// Sets all problems of a topic that is about tenants.
@@ -235,6 +279,23 @@ mod tests {
         let shown = |permit| problems.all()[0].shown_to(&permit);
         assert_eq!(shown(CallerPermit::everything()), "stream `orders`: large");
         assert_eq!(shown(CallerPermit::new(OtherTeam)), "large");
+    }
+
+    #[test]
+    fn a_problem_of_several_nodes_is_shown_once_and_its_details_only_to_administrators() {
+        let problems = Problems::default();
+        let shared = DetailedProblem {
+            stream: Some((StreamId(7), "orders".into())),
+            subject: Some("7/0".into()),
+            text: "gap".into(),
+            admin_text: "Seek `billing`".into(),
+        };
+        problems
+            .set_detailed(Topic::Agreement, vec![shared, DetailedProblem { text: "own".into(), ..Default::default() }]);
+        let of_nodes = NodeProblems::from([2, 3].map(|node| (NodeId(node), problems.all())));
+        let shown = |permit| Vec::from_iter(present(&of_nodes, &permit).into_iter().map(|problem| problem.text));
+        assert_eq!(shown(CallerPermit::everything()), ["stream `orders`: gap. Seek `billing`", "own", "own"]);
+        assert_eq!(shown(CallerPermit::new(OtherTeam))[0], "gap. An administrator's `thalweg status` shows the remedy");
     }
 
     #[test]

@@ -115,10 +115,7 @@ impl ClusterService for ClusterApi {
         let presence = Presence::new(&image, &reached);
         let present_replicas = presence.by_node();
         let permit = CallerPermit::of(&request);
-        let mut reported = Vec::new();
-        for (node, of_node) in &image.problems {
-            reported.extend(of_node.iter().map(|problem| problem.present(*node, &permit)));
-        }
+        let reported = crate::problems::present(&image.problems, &permit);
         let warnings = reported.iter().filter(|problem| problem.is_warning);
         let warnings = warnings.map(|warning| match warning.topic() {
             // The controller's leader reports these for the whole cluster.
