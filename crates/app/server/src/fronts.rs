@@ -11,6 +11,7 @@
 //! no port itself, so a node on sockets and a simulated one are built from the same list.
 
 mod access_keys;
+mod agreement;
 mod calls_end;
 mod compaction;
 mod console;
@@ -75,6 +76,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     encryption::front,
     tiering::front,
     compaction::front,
+    agreement::front,
     keyring::front,
     kms::front,
     credentials_file::front,

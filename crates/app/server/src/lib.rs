@@ -25,11 +25,13 @@
 //! | [`encryption`] | the keys that encrypt records, and the problems when one is missing |
 //! | [`kms`] | the data keys from AWS KMS: their cache, and when KMS is called |
 //! | [`health`] | when the node can serve clients, and what it warns about |
+//! | [`agreement`] | what operators see of the comparisons of replicas, and the comparison of the catalog |
 //! | [`sizes`] | the sizes of streams, their limits, and what readers lose by a deletion |
 //! | [`metrics`] | metrics for Prometheus |
 //! | [`config`] | the settings, and where they come from |
 
 mod access;
+mod agreement;
 mod config;
 pub mod core;
 mod data;
@@ -52,6 +54,7 @@ mod stores;
 mod tls;
 mod wiring;
 
+pub use agreement::{describe_disagreement, describe_readers};
 pub use config::{Config, ConfigError, Setting};
 pub use data::Data;
 pub use data::node_id::{NodeIdError, NodeIdSetting};

@@ -4,6 +4,7 @@
 //! only as the setting `shard_metrics` says.
 
 pub(crate) mod access_keys;
+pub(crate) mod agreement;
 pub(crate) mod calls;
 mod cluster;
 pub(crate) mod compaction;

@@ -102,6 +102,14 @@ fn in_message(action: &str, message: &[u8]) -> Option<(&'static str, String)> {
         "RegisterConsumer" => ("consumer", decode::<RegisterConsumerRequest>(message).ok()?.consumer_name),
         "DrainNode" => ("node", decode::<DrainNodeRequest>(message).ok()?.node_id.to_string()),
         "RemoveNode" => ("node", decode::<RemoveNodeRequest>(message).ok()?.node_id.to_string()),
+        "ReconcileReplicas" => {
+            let ReconcileReplicasRequest { stream_name, shard, trusted_node_id } = decode(message).ok()?;
+            ("shard", format!("{shard} of {stream_name}, trusting node {trusted_node_id}"))
+        }
+        "AcknowledgeGap" => {
+            let AcknowledgeGapRequest { stream_name, shard } = decode(message).ok()?;
+            ("shard", format!("{shard} of {stream_name}"))
+        }
         _ => return None,
     })
 }
