@@ -9,6 +9,7 @@ pub(crate) mod encryption;
 mod events;
 mod recover;
 mod remove;
+pub(crate) mod replicas;
 mod rolled_back;
 pub(crate) mod take_over;
 
@@ -45,6 +46,9 @@ pub(crate) enum AdminCommand {
     Drain(drain::DrainArgs),
     /// Remove a node permanently; its replicas are rebuilt on other nodes
     Remove(remove::RemoveArgs),
+    /// List and reconcile replicas that disagree, and acknowledge repaired gaps
+    #[command(subcommand)]
+    Replicas(replicas::ReplicasCommand),
     /// Recover the cluster after the permanent loss of a majority of its nodes
     Recover(recover::RecoverArgs),
     /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
@@ -136,6 +140,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Balancing(command) => balancing::run(command).await,
         AdminCommand::Drain(args) => drain::run(args).await,
         AdminCommand::Remove(args) => remove::run(args).await,
+        AdminCommand::Replicas(command) => replicas::run(command).await,
         AdminCommand::Recover(args) => recover::run(args).await,
         AdminCommand::RolledBack(args) => rolled_back::run(args).await,
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,

@@ -9,6 +9,7 @@ use thalweg_input::duration;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::cli::ConnectArgs;
+use crate::commands::admin::replicas::compare_all;
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::human;
@@ -23,7 +24,11 @@ const POLL: Duration = Duration::from_secs(1);
 #[command(after_help = "\
 The exit code is 4 while a node or replica is missing, a link is broken, or a node has an encryption key only in \
 memory. Replicas that cannot be placed because the cluster has too few \
-nodes do not count as missing, so a single-node cluster passes.")]
+nodes do not count as missing, so a single-node cluster passes.
+
+If nothing is missing and you name no nodes, the command then compares the replicas of all shards and of the catalog, \
+for at most two minutes or --timeout. The exit code is 4 if any disagree. Replicas that could not be compared are \
+listed, and do not change the exit code.")]
 pub(crate) struct CheckArgs {
     /// Nodes that must be running, by node ID or host name
     #[arg(value_name = "NODE")]
@@ -63,7 +68,8 @@ pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
             true => "all nodes are running, and no replicas are missing",
             false => "the named nodes are running, and no running node lacks replicas",
         });
-        return Ok(());
+        // A script that names nodes asks only whether another one may stop, as the chart does before an upgrade.
+        return if args.nodes.is_empty() { compare_all(&args.connect, &connection).await } else { Ok(()) };
     }
     let hint = args.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
     let text = format!("stopping another node now could make shards unavailable: {}{hint}", missing.join("; "));
