@@ -12,7 +12,7 @@ use crate::transport::{AppendResult, Reply, Request};
 #[test]
 #[should_panic(expected = "every entry is applied once")]
 fn a_skipped_entry_stops_the_group() {
-    let mut state = ApplierState { machine: Box::new(EmptyMachine), applied: Some(log_id(1, 4)), memberships: vec![] };
+    let mut state = ApplierState { applied: Some(log_id(1, 4)), ..ApplierState::new(Box::new(EmptyMachine)) };
     let _ = state.apply_next(Entry::new_blank(log_id(1, 6)));
 }
 
