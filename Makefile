@@ -219,9 +219,10 @@ simulate-known:
 	$(SIMULATE) sweep --seeds 4 --twice 1 --from 14000000 -- --seconds 55
 	$(SIMULATE) sweep --seeds 13 --twice 1 --from 15000000 -- --seconds 30
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 16000000 -- --seconds 55
+	$(SIMULATE) sweep --seeds 4 --twice 1 --from 17000000 -- --seconds 55
 
 # The gate never leaves these out. They use the debug build, whose crates `make test` needs anyway.
-SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003 15000000 15000001
+SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003 15000000 15000001 17000006
 simulate-short:
 	$(CARGO) build $(LOCKED) -p thalweg-simulation
 	printf -- '--seed %s --seconds 30\n' $(SHORT_SEEDS) \
@@ -230,7 +231,7 @@ simulate-short:
 # Each commit tries other seeds, and the same ones again. `thalweg-simulate sweep --help` says what the ranges have.
 NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
 # The test runner reads this line, and runs each range as a separate job, in this order. The Kafka ranges are first.
-NEW_SEED_RANGES := 4500000 12000000 13000000 14000000 15000000 16000000 7000000 8000000 9000000 10000000 11000000
+NEW_SEED_RANGES := 4500000 12000000 13000000 14000000 15000000 16000000 17000000 7000000 8000000 9000000 10000000 11000000
 NEW_SEED_TARGETS := $(addprefix simulate-new-,$(NEW_SEED_RANGES))
 .PHONY: $(NEW_SEED_TARGETS)
 simulate-new:
@@ -242,7 +243,7 @@ RANGE_OPTIONS =
 simulate-new-7000000 simulate-new-8000000: RANGE_SEEDS = --seeds 100 --twice 3
 simulate-new-4500000: RANGE_OFFSET = $(NEW_SEED) / 2
 simulate-new-4500000 simulate-new-12000000 simulate-new-13000000 simulate-new-14000000: RANGE_OPTIONS = -- --seconds 70
-simulate-new-16000000: RANGE_OPTIONS = -- --seconds 70
+simulate-new-16000000 simulate-new-17000000: RANGE_OPTIONS = -- --seconds 70
 # 26 consecutive seeds cover each fault with three nodes and with five.
 simulate-new-15000000: RANGE_SEEDS = --seeds 26 --twice 1
 simulate-new-15000000: RANGE_OPTIONS = -- --seconds 70

@@ -57,6 +57,9 @@ pub const COMPACTION_SEEDS: std::ops::Range<u64> = 13_000_000..14_000_000;
 pub const ENCRYPTION_SEEDS: std::ops::Range<u64> = 14_000_000..15_000_000;
 /// These seeds have the additions of [`THIN_SEED`]. Their clients name zones, and plain producers pipeline their requests.
 pub const ZONE_SEEDS: std::ops::Range<u64> = 16_000_000..17_000_000;
+/// These seeds have the additions of [`ZONE_SEEDS`], and an operator who trims while nodes are absent, full or replaced.
+/// The odd ones also have the additions of [`KAFKA_SEEDS`].
+pub const REBUILD_SEEDS: std::ops::Range<u64> = 17_000_000..18_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -71,6 +74,9 @@ const COMPACTION_EVENT: u32 = 90_000;
 /// These events wait for a step of a compaction round, and then hit the shard's leader.
 pub(crate) const AIMED_EVENTS: std::ops::Range<u32> = 100_000..100_008;
 const ENCRYPTION_EVENT: u32 = 110_000;
+/// An operator trims the streams during each of these events.
+pub(crate) const TRIMMED_EVENTS: std::ops::Range<u32> = 120_000..120_024;
+const REBUILD_EVENT: u32 = 130_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,6 +115,8 @@ pub struct Extras {
     pub checks_progress: bool,
     /// Clients read from the replicas in their zones.
     pub has_zones: bool,
+    /// An operator trims recent records, so that replicas start from snapshots between two pipelined batches.
+    pub rebuilds: bool,
 }
 
 impl Extras {
@@ -126,6 +134,9 @@ fn without_encryption(seed: u64) -> u64 {
 
 /// The number that decides which additions a seed has, by comparison with the limits above.
 pub(crate) fn rank(seed: u64) -> u64 {
+    if REBUILD_SEEDS.contains(&seed) {
+        return if seed.is_multiple_of(2) { THIN_SEED } else { KAFKA_SEEDS.start };
+    }
     let seed = if ZONE_SEEDS.contains(&seed) { THIN_SEED } else { without_encryption(seed) };
     if TOPIC_CHANGE_SEEDS.contains(&seed) || COMPACTION_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
 }
@@ -213,8 +224,15 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     if ENCRYPTION_SEEDS.contains(&plan.seed) {
         drawing.events.extend(add_encryption(plan));
     }
+    if REBUILD_SEEDS.contains(&plan.seed) {
+        drawing.events.extend(add_rebuilds(plan));
+    }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
+    if plan.extras.rebuilds {
+        let has_kafka = plan.extras.has_kafka;
+        plan.events.retain(|event| accompanies_rebuilds(event, has_kafka));
+    }
     plan.events.sort_by_key(|event| event.at_ms);
 }
 
@@ -379,6 +397,41 @@ fn add_encryption(plan: &mut Plan) -> Vec<Event> {
         drawing.event(&mut random, kind, at_ms, for_ms);
     }
     drawing.events
+}
+
+/// Adds trims. Returns the events after which replicas need snapshots, and transfers that may let those replicas lead.
+fn add_rebuilds(plan: &mut Plan) -> Vec<Event> {
+    use FaultKind::{AddNode, DiskFull, Drain, Isolate, Kill, LoseLog, PowerCut, ReplaceNode, Transfer};
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_7262);
+    plan.extras.rebuilds = true;
+    plan.extras.has_zones = true;
+    let mut trimmed = Drawing { events: Vec::new(), nodes: plan.nodes, first: TRIMMED_EVENTS.start };
+    let mut others = Drawing { events: Vec::new(), nodes: plan.nodes, first: REBUILD_EVENT };
+    let kinds = [Kill, Kill, PowerCut, Isolate, DiskFull, DiskFull, LoseLog, Drain, ReplaceNode];
+    let mut at_ms = random.random_range(2_000..4_000);
+    for _ in TRIMMED_EVENTS {
+        let kind = kinds[random.random_range(0..kinds.len())];
+        let for_ms = random.random_range(5_000..8_000);
+        trimmed.event(&mut random, kind, at_ms, for_ms);
+        match kind {
+            // Three nodes have no room for the replicas of a drained one.
+            Drain if plan.nodes == 3 => others.event(&mut random, AddNode, at_ms, for_ms),
+            // Some shards lose their majority while others keep it, which leads to partial responses.
+            Kill if plan.nodes > 3 => others.event(&mut random, Kill, at_ms, for_ms / 2),
+            _ => {}
+        }
+        at_ms += for_ms + random.random_range(1_000..3_000);
+        others.event(&mut random, Transfer, at_ms - 500, 500);
+    }
+    [trimmed.events, others.events].concat()
+}
+
+/// Whether a seed that rebuilds replicas keeps an event. Trims and pipelined writes need a cluster that mostly works, so
+/// only a quarter of the ordinary faults remain.
+fn accompanies_rebuilds(event: &Event, has_kafka: bool) -> bool {
+    // Kafka's clients do not learn arrival times, so they need the clocks to tell what a trim may have removed.
+    let misleads_clients = has_kafka && event.kind.is_of_one_clock();
+    !misleads_clients && (event.id >= TRIMMED_EVENTS.start || event.kind.moves_time() || event.dice >> 62 == 0)
 }
 
 struct Drawing {

@@ -186,6 +186,11 @@ impl FaultKind {
         matches!(self, FaultKind::TimePasses | FaultKind::ClockJumpAll)
     }
 
+    /// Whether the clock of one machine becomes wrong.
+    pub(crate) fn is_of_one_clock(self) -> bool {
+        matches!(self, FaultKind::ClockJump | FaultKind::ClockJumpFar | FaultKind::ClockDrift | FaultKind::ClockFreeze)
+    }
+
     /// How often the kind occurs, compared with the others.
     fn weight(self) -> u32 {
         match self {

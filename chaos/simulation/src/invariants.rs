@@ -3,6 +3,7 @@
 //! Holds: a check changes nothing on any node.
 
 pub mod admitted;
+pub mod alarms;
 pub mod committed;
 pub mod durable;
 pub mod encrypted;
@@ -13,6 +14,7 @@ pub mod lineage;
 pub mod members;
 pub mod nodes;
 pub mod positions;
+pub mod states;
 pub mod tiered;
 pub mod tiling;
 pub mod trims;
@@ -34,6 +36,7 @@ use crate::world::World;
 pub struct Invariants {
     leaders: leaders::Leaders,
     committed: committed::Committed,
+    states: states::States,
     encrypted: encrypted::Encrypted,
     votes: votes::Votes,
     tiling: tiling::Tiling,
@@ -71,6 +74,8 @@ impl Invariants {
         self.leaders.check(world, &seen);
         self.encrypted.note(world, &seen);
         self.committed.check(world, &seen, &mut self.encrypted);
+        self.states.check(world, &seen);
+        alarms::check(world, &seen);
         self.votes.check(world);
         self.tiling.check(world, &seen);
         positions::check(world, &seen);

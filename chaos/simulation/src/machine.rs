@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_controller::ClusterImage;
+use thalweg_controller::{ClusterImage, Problems};
 use thalweg_raft::RaftGroups;
 use thalweg_shard::ShardHost;
 use thalweg_storage::{GroupLog, MemoryStore, NodeLog, Sealing, SealingKey, WrittenShare};
@@ -115,6 +115,8 @@ pub struct View {
     pub host: ShardHost,
     /// The node's current image of the cluster.
     pub image: watch::Receiver<Arc<ClusterImage>>,
+    /// What it reports as wrong.
+    pub problems: Problems,
 }
 
 impl Machine {

@@ -37,6 +37,8 @@ pub const DATA_DIR: &str = "/data";
 
 /// Interval of the scrub, short enough that stored entries are verified several times in a run.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(20);
+/// Interval of the nodes' own comparisons in the seeds that rebuild replicas, so that many of them meet a snapshot.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs a node until the machine's runtime is dropped. If the node ends by itself, this stores the reason
 /// and waits until the director cleans up.
@@ -116,7 +118,8 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         core.add_task(tokio::spawn(services.jobs));
     }
     // Lower seeds keep the runs that they had without these tasks.
-    if world.plan.extras.tiering.is_some() || world.plan.extras.serves_kafka() || world.plan.extras.checks_progress {
+    let extras = &world.plan.extras;
+    if extras.tiering.is_some() || extras.serves_kafka() || extras.checks_progress || extras.rebuilds {
         services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     }
     let public_routes = without_access_control(services.routes);
@@ -126,7 +129,8 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
     let sockets = serve(public, public_routes, core.stopping());
     core.serve_clients(tokio::spawn(in_process.serve_with(sockets, core.stopping())));
     core.add_task(tokio::spawn(serve(peer, peer_routes, core.ending())));
-    let view = View { groups: core.groups().clone(), log, host: core.host().clone(), image: core.image() };
+    let problems = core.controller().problems();
+    let view = View { groups: core.groups().clone(), log, host: core.host().clone(), image: core.image(), problems };
     *machine.view.lock() = Some(view);
     Ok(core)
 }
@@ -204,13 +208,15 @@ fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
     let mut controller = thalweg_controller::Options::new(advertised, seeds);
     controller.node_dead_after = tuning.node_dead_after;
     controller.catalog_bytes_max = tuning.catalog_bytes_max();
+    let shard = thalweg_shard::Options::default();
     CoreOptions {
         raft: thalweg_raft::Options { scrub_interval: SCRUB_INTERVAL, ..thalweg_raft::Options::default() },
         shard: thalweg_shard::Options {
             retention_interval: tuning.retention_interval,
             memory: thalweg_server::Budget::new(thalweg_server::MEMORY_BYTES_MIN, 0),
             keyring: key_files::keyring(world, machine),
-            ..thalweg_shard::Options::default()
+            compare_interval: if world.plan.extras.rebuilds { COMPARE_INTERVAL } else { shard.compare_interval },
+            ..shard
         },
         controller,
     }

@@ -168,6 +168,12 @@ impl Plan {
         }
         plan
     }
+
+    /// The limit of the pause between two requests of a burst. Requests of one step have the same arrival time, so a
+    /// trim can only divide a burst that lasts several steps.
+    pub(crate) fn burst_gap_ms_max(&self, usual_ms: u64) -> u64 {
+        if self.extras.rebuilds { 2 * self.tick_ms } else { usual_ms }
+    }
 }
 
 fn swarm(random: &mut StdRng) -> Vec<FaultKind> {

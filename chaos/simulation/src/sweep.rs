@@ -35,7 +35,7 @@ pub struct Sweep {
     /// Those from 4,500,000 to 4,999,999 have Kafka's clients. Those from 12,000,000 to 12,999,999 have the same, and
     /// also delete records and add partitions. Those from 13,000,000 to 13,999,999 have a compacted topic. Those from
     /// 14,000,000 to 14,999,999 repeat the four ranges before them with encrypted streams. Those from 16,000,000 to
-    /// 16,999,999 have follower reads and pipelined writes.
+    /// 16,999,999 have follower reads and pipelined writes, and those from 17,000,000 to 17,999,999 add trims and snapshots.
     #[arg(long, default_value_t = crate::extras::WORK_SEEDS.start)]
     from: u64,
     /// Maximum number of seeds; without `--hours` the exact number. Default 16, or unlimited with `--hours`.

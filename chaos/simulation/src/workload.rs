@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Forming: create the stream ─► Load: producers, readers, operations ─► Healing: no new records,
-//!   every outcome awaited; each open shard takes a fresh record; everything is read ─► Done
+//!   every outcome awaited; each open shard takes a fresh record; everything is read, also on each replica ─► Done
 //! ```
 
 pub mod backup;
@@ -20,9 +20,11 @@ pub mod progress;
 pub mod queue;
 pub mod readers;
 pub mod recorder;
+mod replicas;
 pub mod tables;
 pub mod tiering;
 pub mod trigger;
+mod trims;
 pub mod workers;
 
 use std::sync::Arc;
@@ -106,6 +108,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
             false => tokio::spawn(plain::produce(world.clone(), number)),
         });
     }
+    if world.plan.extras.rebuilds {
+        tokio::spawn(trims::operate(world.clone()));
+    }
     if let Some(plan) = world.plan.extras.trigger {
         tokio::spawn(trigger::operate(world.clone(), plan));
     }
@@ -144,6 +149,7 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
         failover::drill(&world).await;
     };
     tokio::join!(finish(&world, &ops, producing), Box::pin(drills));
+    replicas::compare(&world).await;
     world.phase.send_replace(Phase::Done);
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_simulation::extras::{
     COMPACTION_SEEDS, ENCRYPTION_SEEDS, FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED,
-    RESERVE_SEED, TOPIC_CHANGE_SEEDS,
+    REBUILD_SEEDS, RESERVE_SEED, TOPIC_CHANGE_SEEDS,
 };
 use thalweg_simulation::faults::FaultKind;
 use thalweg_simulation::{Plan, Request, progress};
@@ -15,7 +15,7 @@ fn request(seed: u64) -> Request {
 
 /// `count` seeds of each range, because higher seeds have more kinds.
 fn of_every_age(count: u64) -> impl Iterator<Item = u64> {
-    [1, FIRST_SEED, LATER_SEED, IDENTITY_SEED, OPERATOR_SEED, progress::SEEDS.start]
+    [1, FIRST_SEED, LATER_SEED, IDENTITY_SEED, OPERATOR_SEED, progress::SEEDS.start, REBUILD_SEEDS.start]
         .into_iter()
         .flat_map(move |first| first..first + count)
 }
@@ -91,6 +91,18 @@ fn only_the_encryption_seeds_encrypt_and_each_workload_does_so_from_the_start_an
         combinations.insert((workloads, encryption.starts_at_ms.is_some()));
     }
     assert_eq!(combinations.len(), 8);
+}
+
+#[test]
+fn only_the_rebuild_seeds_trim_during_faults_and_the_odd_ones_have_kafka() {
+    for seed in [REBUILD_SEEDS.start - 1, REBUILD_SEEDS.end] {
+        assert!(!Plan::of(&request(seed)).extras.rebuilds);
+    }
+    for seed in REBUILD_SEEDS.take(50) {
+        let extras = Plan::of(&request(seed)).extras;
+        assert!(extras.rebuilds && extras.has_zones && extras.plain_producers > 0);
+        assert_eq!(extras.has_kafka, seed % 2 == 1);
+    }
 }
 
 #[test]

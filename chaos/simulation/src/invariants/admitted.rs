@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_shard::command::{ProducerTag, ShardCommand};
+use thalweg_shard::command::{Numbering, ProducerTag, ShardCommand};
 use thalweg_storage::LogEntry;
 use thalweg_types::{GroupId, ProducerId, UnixMillis};
 
@@ -46,6 +46,9 @@ impl Admitted {
         if let ShardCommand::Trim { last, .. } = command {
             super::trims::trimmed(world, group, last);
         }
+        if let ShardCommand::Reconcile { .. } = command {
+            world.cover("replicas reconciled");
+        }
         if let Some(wrong) = shard.take(entry.index, &command) {
             world.violated("admitted", format!("group {group}, index {}: {wrong}: {command:?}", entry.index));
         }
@@ -69,10 +72,24 @@ impl Shard {
         (!follows).then(|| format!("the producer's last batch was {last}"))
     }
 
+    /// Whether replicas reject this batch because Raft has refused its predecessor, or a trim has removed it. The leader
+    /// may learn that only after its proposal, and then proposes the batch again.
+    fn lacks_predecessor(&self, tag: ProducerTag) -> bool {
+        let last = self.producers.get(&tag.producer).map(|(sequence, _)| *sequence);
+        matches!(tag.numbering, Numbering::After { previous } if last < Some(previous))
+    }
+
     /// Applies the command to this state. Returns what is wrong with it, if anything.
     fn take(&mut self, index: u64, command: &ShardCommand) -> Option<String> {
         match *command {
-            ShardCommand::Append { arrived, tag, .. } => self.append(index, arrived, tag),
+            ShardCommand::Append { arrived, tag, .. } => {
+                self.append(index, arrived, tag.filter(|tag| !self.lacks_predecessor(*tag)))
+            }
+            ShardCommand::AppendMerged { arrived, ref batches }
+                if batches.as_slice().iter().any(|batch| self.lacks_predecessor(batch.tag())) =>
+            {
+                self.append(index, arrived, None)
+            }
             ShardCommand::AppendMerged { arrived, ref batches } => {
                 batches.as_slice().iter().find_map(|batch| self.append(index, arrived, Some(batch.tag())))
             }
@@ -105,6 +122,8 @@ impl Shard {
             ShardCommand::KeyFence { .. } => None,
             // An open shard keeps the last sequence of an expired producer.
             ShardCommand::ExpireProducers { .. } => None,
+            // The invariant `alarms` checks what these leave in the state.
+            ShardCommand::Agreement { .. } | ShardCommand::Reconcile { .. } => None,
             ShardCommand::Trim { last, .. } => {
                 // A shard forgets a producer when it has none of its records left. The producer may then start again.
                 self.producers.retain(|_, (_, index)| *index > last.index);

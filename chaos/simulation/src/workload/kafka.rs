@@ -8,6 +8,7 @@ mod admin;
 pub mod compacted;
 mod ledger;
 mod readers;
+mod trimmed;
 mod wire;
 mod writers;
 
@@ -31,6 +32,7 @@ use crate::logs;
 use crate::network::Dialler;
 use crate::world::{Phase, World};
 use ledger::{Ledger, Mark};
+use trimmed::Arrivals;
 use wire::{Connection, Failure, Partition};
 
 const TOPIC: &str = "topic";
@@ -78,13 +80,22 @@ pub async fn run(world: Arc<World>) {
     let mut numbers = FIRST_CLIENT..;
     let mut actor = || Actor::new(shared.clone(), numbers.next().expect("the range has no end"));
     let mut actors = JoinSet::new();
-    actors.spawn(writers::put(actor()));
+    let is_trimmed = world.plan.extras.rebuilds;
+    if is_trimmed {
+        actors.spawn(trimmed::trim(actor(), TOPIC));
+        actors.spawn(trimmed::trim(actor(), KEYED));
+    } else {
+        actors.spawn(writers::put(actor()));
+    }
     for index in [0, 3, PARTITIONS - 1] {
         let partition = Partition { stream: TOPIC, index };
         actors.spawn(writers::produce(actor(), partition));
         actors.spawn(writers::produce(actor(), Partition { stream: KEYED, index }));
-        actors.spawn(readers::follow(actor(), partition));
-        actors.spawn(readers::commit(actor(), partition));
+        // These consumers cannot tell which offsets a trim has removed.
+        if !is_trimmed {
+            actors.spawn(readers::follow(actor(), partition));
+            actors.spawn(readers::commit(actor(), partition));
+        }
     }
     if world.plan.extras.changes_topic {
         for index in [0, 3] {
@@ -99,7 +110,8 @@ pub async fn run(world: Arc<World>) {
         return world.violated("liveness", format!("a producer of Kafka waits {ENDS_WITHIN:?} after the faults"));
     }
     sleep(LATE).await;
-    if timeout(ENDS_WITHIN, judge(actor())).await.is_err() {
+    let judging = async { if is_trimmed { trimmed::judge(actor()).await } else { judge(actor()).await } };
+    if timeout(ENDS_WITHIN, judging).await.is_err() {
         world.violated("liveness", format!("Kafka's streams could not be read within {ENDS_WITHIN:?}"));
     }
 }
@@ -132,6 +144,7 @@ struct Shared {
     world: Arc<World>,
     topic: Mutex<Ledger>,
     keyed: Mutex<Ledger>,
+    arrivals: Mutex<Arrivals>,
     /// The highest number of partitions that was acknowledged for the topic.
     partitions: AtomicI32,
 }
@@ -139,11 +152,25 @@ struct Shared {
 impl Shared {
     fn new(world: Arc<World>) -> Arc<Shared> {
         let partitions = AtomicI32::new(PARTITIONS);
-        Arc::new(Shared { world, topic: Mutex::default(), keyed: Mutex::default(), partitions })
+        Arc::new(Shared {
+            world,
+            topic: Mutex::default(),
+            keyed: Mutex::default(),
+            arrivals: Mutex::default(),
+            partitions,
+        })
+    }
+
+    /// Call it before the records are sent for the first time.
+    fn send(&self, marks: &[Mark]) {
+        let skew_ms = self.world.plan.skew_ms.iter().map(|skew| skew.unsigned_abs()).max().unwrap_or(0);
+        let earliest = self.world.time.calendar().minus_ms(skew_ms);
+        marks.iter().for_each(|mark| self.arrivals.lock().send(*mark, earliest));
     }
 
     fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark]) {
         for (offset, mark) in (first_offset..).zip(marks) {
+            self.arrivals.lock().acknowledge(*mark);
             match partition.stream {
                 TOPIC => self.check(self.topic.lock().place(partition.index, offset, *mark)),
                 _ => self.keyed.lock().acknowledge(*mark),

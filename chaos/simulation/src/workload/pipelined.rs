@@ -1,5 +1,6 @@
 //! Producers that behave like the client libraries: they keep several requests in flight on one PutStream call, and after
 //! a failure send the unanswered ones again, in order, to any node. The checker verifies the order of each key.
+//! In the seeds that rebuild replicas, they also ask for partial responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use rand::Rng;
 use thalweg_proto::v1::error::Reason;
 use thalweg_proto::v1::{PutRequest, PutResult};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::metadata::MetadataValue;
 
 use super::plain::{ATTEMPT_TIMEOUT, GIVE_UP_AFTER, Requests, connect, note_results};
 use super::recorder::Sent;
@@ -24,6 +26,24 @@ struct Pending {
     sent: Vec<Sent>,
     since: Instant,
     results: Vec<PutResult>,
+}
+
+impl Pending {
+    /// Records the outcomes in a partial response. From then on, the request consists of only the other records.
+    fn keep_unsettled(&mut self, world: &World, results: Vec<PutResult>) {
+        assert_eq!(results.len(), self.sent.len(), "a response has one result for each pending record");
+        let records = std::mem::take(&mut self.request.records);
+        self.results.clear();
+        for ((record, sent), result) in records.into_iter().zip(std::mem::take(&mut self.sent)).zip(results) {
+            if result.failure.is_none() && result.sequence_number.is_empty() {
+                self.request.records.push(record);
+                self.sent.push(sent);
+            } else {
+                world.cover("record settled by a partial response");
+                note_results(world, vec![sent], &[result]);
+            }
+        }
+    }
 }
 
 type InFlight = BTreeMap<u64, Pending>;
@@ -51,6 +71,10 @@ async fn call(world: &World, requests: &mut Requests, in_flight: &mut InFlight) 
     }
     let node = requests.random.random_range(1..=world.plan.nodes);
     let mut service = timeout(ATTEMPT_TIMEOUT, connect(world, node)).await??;
+    let mut outgoing = tonic::Request::new(outgoing);
+    if world.plan.extras.rebuilds {
+        outgoing.metadata_mut().insert("thalweg-partial-responses", MetadataValue::from_static("1"));
+    }
     let mut responses = timeout(ATTEMPT_TIMEOUT, service.put_stream(outgoing)).await??.into_inner();
     let mut send_at = Instant::now();
     loop {
@@ -67,7 +91,7 @@ async fn call(world: &World, requests: &mut Requests, in_flight: &mut InFlight) 
                     world.cover("eight requests in flight");
                 }
                 // Bursts fill the window without a high average load.
-                let pause_ms_max = if requests.random.random_bool(0.1) { 1_000 } else { 2 };
+                let pause_ms_max = if requests.random.random_bool(0.1) { 1_000 } else { world.plan.burst_gap_ms_max(2) };
                 send_at = Instant::now() + Duration::from_millis(requests.random.random_range(0..pause_ms_max));
                 continue;
             }
@@ -78,7 +102,13 @@ async fn call(world: &World, requests: &mut Requests, in_flight: &mut InFlight) 
         if response.refused.is_some() || requests.random.random_bool(BREAK_CHANCE) {
             return Err(format!("leaving node {node}; refusal: {:?}", response.refused).into());
         }
-        let mut pending = in_flight.remove(&response.number).expect("a call answers each request once");
+        let mut pending = in_flight.remove(&response.number).expect("no response follows the last one of a request");
+        if !response.stalled.is_empty() {
+            world.cover("partial response");
+            pending.keep_unsettled(world, response.results);
+            in_flight.insert(response.number, pending);
+            continue;
+        }
         pending.results = response.results;
         // A record that a later request has overtaken can never be written.
         let mut failures = pending.results.iter().filter_map(|result| result.failure.as_ref());

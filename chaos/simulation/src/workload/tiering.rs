@@ -12,7 +12,6 @@ use thalweg_client::{Client, CreateStream, Edit, Record, StreamName, StreamPatch
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{REPLICATION, client, now_ns, stream};
-use crate::faults::FaultKind;
 use crate::store::StorePlan;
 use crate::world::{Phase, World};
 
@@ -174,12 +173,8 @@ pub fn judge(world: &World) {
     // One node's clock dates the expiry, and perhaps another one's the deletion.
     let skew_ms =
         world.plan.skew_ms.iter().max().zip(world.plan.skew_ms.iter().min()).map_or(0, |(a, b)| a.abs_diff(*b));
-    let has_wrong_clocks = world.time.was_moved() || world.plan.events.iter().any(|event| is_of_clocks(event.kind));
+    let has_wrong_clocks = world.time.was_moved() || world.plan.events.iter().any(|event| event.kind.is_of_one_clock());
     let delay_ms = (plan.delete_after_secs * 1_000).saturating_sub(skew_ms + SEEN_WITHIN_MS);
     let delay_ms = if has_wrong_clocks { 0 } else { delay_ms };
     world.report("tiering", world.tiered.check(|events| check_tiering(events, delay_ms)));
-}
-
-fn is_of_clocks(kind: FaultKind) -> bool {
-    matches!(kind, FaultKind::ClockJump | FaultKind::ClockJumpFar | FaultKind::ClockDrift | FaultKind::ClockFreeze)
 }

@@ -111,6 +111,12 @@ impl Ledger {
         self.offsets.range((partition, 0)..(partition + 1, 0)).next_back().map_or(0, |((_, offset), _)| offset + 1)
     }
 
+    /// Stops requiring these records.
+    pub(super) fn forget(&mut self, may_be_trimmed: impl Fn(&Mark) -> bool) {
+        self.acknowledged.retain(|mark| !may_be_trimmed(mark));
+        self.offsets.retain(|_, mark| !may_be_trimmed(mark));
+    }
+
     /// Judges the whole stream, in an order that keeps that of each key.
     pub(super) fn judge(&self, records: &[Mark]) -> Result<(), String> {
         let mut last = BTreeMap::new();

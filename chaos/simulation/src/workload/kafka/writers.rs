@@ -73,12 +73,14 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         let in_flight = if actor.is_loading() { actor.random.random_range(1..=IN_FLIGHT_MAX) } else { 0 };
         while waiting.len() < in_flight {
             let count = actor.random.random_range(1..=RECORDS_MAX);
-            waiting.push_back(Batch { sequence, marks: (0..count).map(|_| marks.next(&mut actor)).collect() });
+            let batch = Batch { sequence, marks: (0..count).map(|_| marks.next(&mut actor)).collect() };
+            actor.shared.send(&batch.marks);
+            waiting.push_back(batch);
             sequence += count as i32;
         }
         let shared = actor.shared.clone();
         // Requests that arrive together are merged, and those that arrive apart are pipelined.
-        let gap = Duration::from_millis(actor.random.random_range(0..4));
+        let gap = Duration::from_millis(actor.random.random_range(0..shared.world.plan.burst_gap_ms_max(4)));
         let sending = async |connection: &mut Connection| {
             for batch in &waiting {
                 connection.produce(partition, &batch.records()).await?;
