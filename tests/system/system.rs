@@ -2,6 +2,7 @@
 //! seconds and 200 MB: `.ci/cargo test -p thalweg-system-tests groups::` runs the tests of one module.
 
 mod ageing;
+mod agreement;
 mod backlog;
 mod backup;
 mod backup_azure;
