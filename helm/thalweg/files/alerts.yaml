@@ -23,7 +23,7 @@ groups:
           runbook_url: docs/operations.md#thalwegnodenotready
       # Other alerts cover all problems of the excluded topics.
       - alert: ThalwegNodeHasProblem
-        expr: thalweg_problems{severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction"} > 0
+        expr: thalweg_problems{severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction|agreement"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -113,6 +113,31 @@ groups:
           summary: "{{ $labels.instance }} cannot obtain an intact copy of a damaged entry"
           description: Bring the nodes that hold the other replicas back online. Do not delete their disks.
           runbook_url: docs/operations.md#thalwegdamagenotrepaired
+      # Every replica of a shard reports it, so one alert stands for all nodes.
+      - alert: ThalwegReplicasDisagree
+        expr: max(thalweg_agreement_disputed_shards) > 0 or max(thalweg_agreement_catalog_disputed) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Replicas of a shard or of the catalog have different states"
+          description: Do not replace a disk yet. `thalweg status` shows the replicas and the remedy.
+          runbook_url: docs/operations.md#thalwegreplicasdisagree
+      - alert: ThalwegRecordsHidden
+        expr: max(thalweg_agreement_hiding_replicas) > 0 or max(thalweg_agreement_failing_repairs) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Shards are waiting for a repair, and readers may miss records until then"
+          description: Finish the upgrade, or remove the cause that `thalweg status` shows. Do not drain or replace nodes.
+          runbook_url: docs/operations.md#thalwegrecordshidden
+      - alert: ThalwegGapNotAcknowledged
+        expr: max(thalweg_agreement_unacknowledged_gaps) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A repair has restored records that readers and backups may have missed"
+          description: Move back the readers that `thalweg status` names, take a new backup, and acknowledge the gap.
+          runbook_url: docs/operations.md#thalweggapnotacknowledged
       # Errors that a client cannot cause: for wrong requests and exceeded limits there are other reasons.
       - alert: ThalwegRequestsFail
         expr: >-

@@ -117,7 +117,7 @@ spec:
             runbook_url: https://handbook.example/thalweg#thalwegnodehasproblem
             summary: '{{ $labels.pod }} reports a problem with the topic {{ $labels.topic
               }}'
-          expr: thalweg_problems{namespace="default",job="streams-thalweg-nodes",severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction"}
+          expr: thalweg_problems{namespace="default",job="streams-thalweg-nodes",severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction|agreement"}
             > 0
           for: 5m
           labels:
@@ -226,6 +226,41 @@ spec:
           for: 10m
           labels:
             severity: critical
+        - alert: ThalwegReplicasDisagree
+          annotations:
+            description: Do not replace a disk yet. `thalweg status` shows the replicas and
+              the remedy.
+            runbook_url: https://handbook.example/thalweg#thalwegreplicasdisagree
+            summary: Replicas of a shard or of the catalog have different states
+          expr: max(thalweg_agreement_disputed_shards{namespace="default",job="streams-thalweg-nodes"})
+            > 0 or max(thalweg_agreement_catalog_disputed{namespace="default",job="streams-thalweg-nodes"})
+            > 0
+          for: 1m
+          labels:
+            severity: critical
+        - alert: ThalwegRecordsHidden
+          annotations:
+            description: Finish the upgrade, or remove the cause that `thalweg status` shows.
+              Do not drain or replace nodes.
+            runbook_url: https://handbook.example/thalweg#thalwegrecordshidden
+            summary: Shards are waiting for a repair, and readers may miss records until then
+          expr: max(thalweg_agreement_hiding_replicas{namespace="default",job="streams-thalweg-nodes"})
+            > 0 or max(thalweg_agreement_failing_repairs{namespace="default",job="streams-thalweg-nodes"})
+            > 0
+          for: 5m
+          labels:
+            severity: critical
+        - alert: ThalwegGapNotAcknowledged
+          annotations:
+            description: Move back the readers that `thalweg status` names, take a new backup,
+              and acknowledge the gap.
+            runbook_url: https://handbook.example/thalweg#thalweggapnotacknowledged
+            summary: A repair has restored records that readers and backups may have missed
+          expr: max(thalweg_agreement_unacknowledged_gaps{namespace="default",job="streams-thalweg-nodes"})
+            > 0
+          for: 1m
+          labels:
+            severity: warning
         - alert: ThalwegRequestsFail
           annotations:
             description: Look for other alerts first, then for `request failed` in the node's
