@@ -1,3 +1,5 @@
+//! The decisions of the retry loop, for any sequence of failed attempts.
+
 use proptest::prelude::*;
 use proptest::sample::select;
 use thalweg_proto::errors::META_LEADER_ADDRESS;
