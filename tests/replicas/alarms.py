@@ -10,8 +10,8 @@ from threading import Event
 from nodes import Nodes
 from waiting import wait_until
 
-# Replicas that disagree, a replica that hides records, and a gap that a repair has left.
-ALARM = re.compile(r"\b(disagree|hides|hidden|acknowledge)\b")
+# Replicas that disagree, a replica that hides records, and a repair that fails or has left a gap.
+ALARM = re.compile(r"\b(disagree|hides?|the repair of|a repair has restored)\b")
 
 
 def problems(nodes: Nodes) -> list[str]:

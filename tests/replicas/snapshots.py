@@ -58,13 +58,23 @@ def trim_before(nodes: Nodes, ledger: Ledger, write: Write) -> None:
     ledger.note_trim(seen(write).arrived_ms)
 
 
+def start_from_snapshot(nodes: Nodes, ledger: Ledger, absent: int) -> None:
+    """Starts a node that has missed a trim.
+
+    A leader keeps trimmed entries while it is trying to send them, so the other follower takes over first.
+    """
+    [shard] = nodes.shards(ledger.stream)
+    nodes.lead(ledger.stream, next(node for node in shard["replicas"] if node not in (absent, shard["leader"])))
+    nodes.start_again(absent)
+    nodes.await_all_replicas()
+
+
 def restart_one_from_snapshot(nodes: Nodes, ledger: Ledger, producer: type[Library | Kafka]) -> Sequence[Write]:
     """Node 3 misses pipelined records, and a trim of the first one. Returns the others."""
     nodes.stop(3)
     _, *kept = write_pipelined(nodes, ledger, producer, absent=3)
     trim_before(nodes, ledger, kept[0])
-    nodes.start_again(3)
-    nodes.await_all_replicas()
+    start_from_snapshot(nodes, ledger, 3)
     return kept
 
 
@@ -96,7 +106,7 @@ def lead_from_snapshot_under_steady_load(nodes: Nodes, ledger: Ledger) -> Sequen
         _, second, _ = writer.write(3)
         assert_leaders_match(nodes, ledger)
         trim_before(nodes, ledger, second)
-        nodes.start_again(node)
+        start_from_snapshot(nodes, ledger, node)
         # Each replica must have applied the log so far to answer.
         each_replica(nodes, ledger.stream)
         later = writer.write(4)

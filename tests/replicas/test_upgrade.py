@@ -4,6 +4,7 @@ Each test first shows that the old release has the damage, so that it cannot pas
 """
 
 import os
+import re
 import signal
 from contextlib import closing, contextmanager
 from itertools import islice
@@ -85,7 +86,7 @@ def await_gap(nodes, ledger):
     """The problem that `status` reports after a repair."""
 
     def reported():
-        return [problem for problem in problems(nodes) if f"`{ledger.stream}`" in problem and "acknowledge" in problem]
+        return [problem for problem in problems(nodes) if f"replicas acknowledge {ledger.stream}" in problem]
 
     [gap] = wait_until("`status` reports the gap", reported, pause=1)
     return gap
@@ -226,10 +227,9 @@ def test_status_names_the_group_and_the_queue_that_passed_the_gap():
         assert "billing" in gap and "mail" in gap and "unstarted" not in gap, gap
         everything = sorted(values((*kept, *later)))
         assert process(nodes, ledger, "unstarted", len(everything)) == everything
-        # As `status` advises.
-        assert "seek" in gap, gap
-        nodes.run("group", "seek", ledger.stream, "billing", "--to", "oldest", "--yes")
-        nodes.run("queue", "seek", "mail", "--to", "oldest", "--yes")
+        for noun, name in (("group", "billing"), ("queue", "mail")):
+            [advice] = re.findall(rf"`thalweg ({noun} seek NAME [^`]*)`", gap)
+            nodes.run(*advice.replace("NAME", name).split(), "--yes")
         assert process(nodes, ledger, "billing", len(everything)) == everything
         assert process(nodes, ledger, "mail", len(everything), queue=True) == everything
         assert_stays_repaired(nodes, ledger, Library)
