@@ -5,17 +5,18 @@ import os
 import signal
 import subprocess
 import time
+from contextlib import closing
 
 import pytest
 
 from alarms import problems
 from cluster import BINARY
 from nodes import running
-from reading import tail
-from snapshots import create, lead_from_snapshot_under_steady_load, restart_one_from_snapshot
+from reading import assert_leaders_match, each_replica, tail
+from snapshots import create, restart_one_from_snapshot, start_from_snapshot, trim_before
 from test_upgrade import allow_to_move, await_repair, old_cluster, upgrade, values, write
 from waiting import PATIENCE_SECONDS, wait_until
-from writers import Kafka, Library
+from writers import Kafka, Library, Steady
 
 pytestmark = pytest.mark.old_release
 
@@ -40,11 +41,28 @@ def assert_has_all(nodes, ledger, stream):
     assert not ledger.report({stream: tail(nodes, stream)}, ledger.required())
 
 
-def lead_with_hole(nodes, ledger, producer):
-    """Returns the records that the new leader hides."""
-    kept = restart_one_from_snapshot(nodes, ledger, producer)
+def lead_with_hole(nodes, ledger, producer, *, forks=False):
+    """Makes node 3 a leader that hides records between others.
+
+    A hole at the start of the shard would be outside every object, so any later backup would fill it.
+    """
+    nodes.stop(3)
+    with closing(Steady(nodes, ledger)) as steady:
+        steady.write(1)
+        [oldest] = write(nodes, ledger, producer, 1)
+        steady.write(2)
+        assert_leaders_match(nodes, ledger)
+        trim_before(nodes, ledger, oldest)
+        start_from_snapshot(nodes, ledger, 3)
+        each_replica(nodes, ledger.stream)
+        if forks:
+            steady.write(4)
     nodes.lead(ledger.stream, 3)
-    return kept
+    later = write(nodes, ledger, producer, 2)
+    assert values(tail(nodes, ledger.stream)) == values((oldest, *later))
+    if forks:
+        # The repair moves them, so the last batch of a backup disappears from the shard.
+        allow_to_move(later)
 
 
 @pytest.mark.parametrize("damaged", ["stream", "topic", "forked-topic"])
@@ -52,15 +70,8 @@ def test_the_first_backup_after_the_repair_replaces_the_objects_with_the_hole(da
     producer = Library if damaged == "stream" else Kafka
     with old_cluster(3) as nodes:
         ledger = create(nodes, is_topic=producer is Kafka)
-        if damaged == "forked-topic":
-            kept = lead_from_snapshot_under_steady_load(nodes, ledger)
-            # The repair moves these, so the backup's last batch disappears from the shard.
-            allow_to_move(write(nodes, ledger, producer, 2))
-        else:
-            kept = lead_with_hole(nodes, ledger, producer)
-            write(nodes, ledger, producer, 2)
+        lead_with_hole(nodes, ledger, producer, forks=damaged == "forked-topic")
         with_hole = values(tail(nodes, ledger.stream))
-        assert set(with_hole).isdisjoint(values(kept))
         before = run_old(nodes, "backup", "create", str(tmp_path))
         same = back_up(nodes, tmp_path)
         assert (same["new_bytes"], same["replica_warnings"]) == (0, [])
@@ -122,7 +133,6 @@ def test_a_standby_with_the_hole_reports_it_and_is_complete_after_starting_over(
         standby.run("stream", "delete", "ready", "--yes")
         ledger = create(source, is_topic=False)
         lead_with_hole(source, ledger, Library)
-        write(source, ledger, Library, 2)
         location = (source.delivered / "backups").as_uri()
         source.run("backup", "schedule", "create", location, "--every", "1s")
         standby.insist("standby", "follow", location)
