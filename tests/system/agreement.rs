@@ -192,6 +192,13 @@ async fn a_replica_with_another_reader_position_is_reported_through_a_failover_u
     cluster.node(leader).restart().await.unwrap();
     admin.await_disagreement().await;
 
+    let back_up = || {
+        let created = admin.ok(&format!("backup create {} -o json", folder.path().join("backups").display()));
+        let created: Value = serde_json::from_str(&created.stdout).unwrap();
+        (created["replica_warnings"][0]["cause"].as_str().map(str::to_owned), created["new_bytes"] != 0)
+    };
+    assert_eq!(back_up(), (Some("disagreement".to_owned()), true));
+
     assert!(admin.run("admin replicas reconcile orders 0 --trust 9").stderr.contains("node 9 has no replica"));
     admin.ok(&format!("admin replicas reconcile orders 0 --trust {right}"));
     admin.await_agreement().await;
@@ -199,6 +206,7 @@ async fn a_replica_with_another_reader_position_is_reported_through_a_failover_u
     for node in NODES {
         await_metric(cluster.node(node), "thalweg_agreement_disputed_shards 0").await;
     }
+    assert_eq!([back_up(), back_up()], [(None, true), (None, false)], "the records are copied again once");
     let about = format!("shard 0 of orders, trusting node {right}");
     let is_audit = |line: &str| ["thalweg::audit", "done", &about].iter().all(|part| line.contains(part));
     assert!(cluster.logs().iter().any(|(_, log)| log.lines().any(is_audit)));
