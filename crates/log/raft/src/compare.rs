@@ -30,7 +30,10 @@ const MARKER: &[u8] = b"\xffmarker";
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A replica that lacks more entries is catching up, and answers at once that it cannot be inspected.
 const LAG_ENTRIES_MAX: u64 = 16_384;
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const DIGEST_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(20);
+/// A reply must fit into one message, or it would end the stream that all groups share.
+const CHECKPOINT_BYTES_MAX: usize = 60 * 1024 * 1024;
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A hash of each part of a state, by the part's name. If a release changes how a part is hashed, it renames the part.
@@ -118,6 +121,7 @@ pub(crate) async fn answer(applier: &Applier, index: u64, detail: Detail) -> Rep
         Detail::Digest => applier.digest_at(index).map(|parts| (index, DigestMessage { parts }.encode_to_vec().into())),
         Detail::Checkpoint => Some(applier.saved_state()).map(|saved| (saved.applied, saved.checkpoint)),
     };
+    let answer = answer.filter(|(_, state): &(u64, Bytes)| state.len() <= CHECKPOINT_BYTES_MAX);
     answer.map_or(Reply::No, |(index, state)| Reply::Inspected(index, state))
 }
 
@@ -169,7 +173,8 @@ impl Group {
             let request = Request::Inspect(self.id(), index, detail);
             node.peers.send(member, StreamKind::Data, request).await.ok()?.await.ok()
         };
-        let replies = join_all(members.iter().map(|member| timeout(REPLY_TIMEOUT, ask(*member)))).await;
+        let limit = if detail == Detail::Digest { DIGEST_TIMEOUT } else { CHECKPOINT_TIMEOUT };
+        let replies = join_all(members.iter().map(|member| timeout(limit, ask(*member)))).await;
         let answered = members.iter().zip(replies).filter_map(|(member, reply)| match reply {
             Ok(Some(Reply::Inspected(applied, state))) => Some((*member, (applied, state))),
             _ => None,

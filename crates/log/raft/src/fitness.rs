@@ -115,6 +115,11 @@ impl Group {
         };
     }
 
+    /// Whether the replica of any voter has declared this fitness, whatever the condition of its node.
+    pub fn has_voter(&self, fitness: Fitness) -> bool {
+        self.replica().core.voters().iter().any(|voter| voter.replica == fitness)
+    }
+
     /// The voters to which this replica should hand over, the best first. Empty if it should continue to lead.
     pub fn successors(&self) -> Vec<NodeId> {
         let core = &self.replica().core;

@@ -31,6 +31,7 @@ pub(crate) use record::{Agreement, Standing};
 pub use record::{AgreementChange, Dispute, Gap, Span};
 pub(crate) use repair::Repairs;
 pub use repair::copies::{AppendCopy, CopyOutcome, RecordCopy};
+pub(crate) use repair::own_audit::OwnAudit;
 pub(crate) use schedule::{AgreementKeeper, run};
 
 /// What a replica knows about the agreement in its shard.

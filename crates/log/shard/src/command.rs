@@ -1,7 +1,7 @@
 //! The commands in a shard's log, as the head of a Raft entry encodes them. Version 1.
 //!
 //! Little endian. The body of an append is its record batch, byte for byte as it came, that of `Base` its base
-//! batch, that of `Tables` its writes, and that of `Reconcile` a saved state. The other commands have none, so that a full disk takes them. In an encrypted
+//! batch, that of `Tables` its writes, and that of `Reconcile` a large saved state. The other commands have none, so that a full disk takes them. In an encrypted
 //! stream, the batches are wrapped in envelopes.
 //!
 //! ```text
@@ -23,7 +23,7 @@
 //!                                                     key fence: epoch u64
 //!                                                     expire producers: index u64
 //!                                                     agreement: a change, as JSON
-//!                                                     reconcile: index u64
+//!                                                     reconcile: index u64 [│ a small saved state]
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -198,10 +198,12 @@ pub enum ShardCommand {
         /// The leader's time.
         at: UnixMillis,
     },
-    /// The entry's body is a saved state, which every replica adopts.
+    /// Every replica adopts a saved state.
     Reconcile {
         /// The last entry that the state includes. The command has no effect unless it directly follows that entry.
         after: u64,
+        /// Empty if the state is the entry's body, because it does not fit into the head.
+        state: Bytes,
         /// The leader's time.
         at: UnixMillis,
     },
@@ -316,7 +318,7 @@ impl ShardCommand {
                 (FeatureLevel::MANAGED_JOBS, "counts of unanswered receives")
             }
             ShardCommand::Queues { change: _, at: _ } => (FeatureLevel::JOBS, "queues"),
-            ShardCommand::Agreement { change: _, at: _ } | ShardCommand::Reconcile { after: _, at: _ } => {
+            ShardCommand::Agreement { change: _, at: _ } | ShardCommand::Reconcile { after: _, state: _, at: _ } => {
                 (FeatureLevel::AGREEMENT, "comparisons of replicas")
             }
         }
@@ -410,7 +412,10 @@ impl ShardCommand {
             ShardCommand::Cursors { changes, .. } => changes.iter().for_each(|change| codec::put(&mut to, change)),
             ShardCommand::Queues { change, .. } => queue::codec::put_change(&mut to, change),
             ShardCommand::Agreement { change, .. } => to.put_slice(&change.encode()),
-            ShardCommand::Reconcile { after, .. } => to.put_u64_le(*after),
+            ShardCommand::Reconcile { after, state, .. } => {
+                to.put_u64_le(*after);
+                to.put_slice(state);
+            }
         }
         to.freeze()
     }
@@ -501,7 +506,9 @@ impl ShardCommand {
                 let change = AgreementChange::decode(head).ok_or(CommandError("malformed agreement change"))?;
                 Ok(ShardCommand::Agreement { change, at: time })
             }
-            (KIND_RECONCILE, 8) => Ok(ShardCommand::Reconcile { after: head.get_u64_le(), at: time }),
+            (KIND_RECONCILE, 8..) => {
+                Ok(ShardCommand::Reconcile { after: head.get_u64_le(), state: Bytes::copy_from_slice(head), at: time })
+            }
             _ => Err(CommandError("unknown kind or wrong length")),
         }
     }

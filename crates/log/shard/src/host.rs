@@ -68,7 +68,6 @@ pub(crate) struct Host {
     retention_due: Notify,
     /// Makes the node trim at once what the catalog has dropped.
     drop_due: Notify,
-    steady_clock: Arc<SteadyClock>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -82,7 +81,6 @@ impl ShardHost {
     /// A host without replicas. Must be called within a tokio runtime; its tasks run until
     /// [`shutdown`](Self::shutdown).
     pub fn new(groups: RaftGroups, clock: Arc<dyn Clock>, options: Options) -> ShardHost {
-        let steady_clock = Arc::new(SteadyClock::new(clock.clone(), options.clock_jump_max));
         let host = Arc::new(Host {
             groups,
             changes: Arc::new(Semaphore::new(CHANGES_MAX)),
@@ -98,7 +96,6 @@ impl ShardHost {
             observations: watch::Sender::default(),
             retention_due: Notify::new(),
             drop_due: Notify::new(),
-            steady_clock,
             tasks: Mutex::default(),
         });
         let tasks = [
@@ -125,7 +122,7 @@ impl ShardHost {
 
     /// The clock by which records expire.
     pub fn steady_clock(&self) -> Arc<SteadyClock> {
-        self.0.steady_clock.clone()
+        self.0.node.steady_clock.clone()
     }
 
     /// Sets the level that all nodes of the cluster understand. Leaders refuse commands that need a higher one. Until the
@@ -144,7 +141,7 @@ impl ShardHost {
     /// not run since the start, see [`Self::remove_unlisted`]. When this is called, the clock must know
     /// whether there are other nodes.
     pub fn apply_specs(&self, specs: Vec<ReplicaSpec>) {
-        self.0.steady_clock.start_comparison();
+        self.0.node.steady_clock.start_comparison();
         let desired: Desired = specs.into_iter().map(|spec| (spec.group, Arc::new(spec))).collect();
         self.0.desired.send_replace(Arc::new(desired.clone()));
         self.0.update_replicas(desired.values());
@@ -153,7 +150,7 @@ impl ShardHost {
     /// Applies changes to the specs that were applied last, by group; `None` deletes a replica. The cost depends
     /// on the number of changes, and not on the number of replicas.
     pub fn apply_changes(&self, changes: BTreeMap<GroupId, Option<ReplicaSpec>>) {
-        self.0.steady_clock.start_comparison();
+        self.0.node.steady_clock.start_comparison();
         let mut desired = Desired::clone(&self.0.desired.borrow());
         let mut changed_specs = Vec::new();
         for (group, spec) in changes {

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use thalweg_catalog::{Catalog, FeatureLevel};
 use thalweg_memory::Purpose;
+use thalweg_raft::SteadyClock;
 use thalweg_types::Clock;
 use tokio::sync::Semaphore;
 
@@ -23,6 +24,8 @@ use crate::topic::cache::BatchCache;
 pub(crate) struct NodeLimits {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
+    /// The clock by which records expire.
+    pub(crate) steady_clock: Arc<SteadyClock>,
     pub(crate) metrics: Arc<Metrics>,
     /// Refusals that may wait for a leader.
     pub(crate) waiting_refusals: Arc<Semaphore>,
@@ -44,6 +47,7 @@ impl NodeLimits {
         let size_gate = SizeGate::default();
         Arc::new(NodeLimits {
             batches: BatchCache::new(options.memory.share(Purpose::PartitionBatches)),
+            steady_clock: Arc::new(SteadyClock::new(clock.clone(), options.clock_jump_max)),
             options,
             clock,
             metrics: Arc::default(),

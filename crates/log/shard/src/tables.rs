@@ -44,6 +44,11 @@ impl Replica {
         // An entry that cannot be read would stop every replica.
         decoding(body.len(), || Write::decode_all(&body))
             .map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
+        // Any of these entries may trim the log.
+        let vouched = tokio::time::timeout(limit, self.vouch()).await.map_err(|elapsed| elapsed.to_string());
+        vouched
+            .and_then(|vouched| vouched.map_err(|error| error.to_string()))
+            .map_err(|reason| AppendError::Unavailable { reason })?;
         let response = self.commit_within(limit, ShardCommand::Tables { at: self.node().clock.now() }, body).await?;
         let response = thalweg_proto::decode::<WriteTablesResponse>(&response).ok();
         let answers = response.map(|response| response.answers).filter(|answers| answers.len() == count);

@@ -9,14 +9,18 @@ use thalweg_catalog::UnhandledRecords;
 use thalweg_controller::DetailedProblem;
 use thalweg_input::time;
 use thalweg_proto::v1::{Disagreement, HiddenRecords, RepairedGap, ReplicaFindings};
+use thalweg_shard::agreement::Gap;
 use thalweg_types::{ShardId, StreamId, UnixMillis, visible};
 
 /// Shards for which a node reports the same kind of problem. The others are only counted.
 const SHARDS_MAX: usize = 5;
 const READERS_MAX: usize = 20;
 const LIST_COMMAND: &str = "`thalweg admin replicas ls`";
+/// A Kafka group has positions in partitions, so it cannot be moved in a single shard.
+const KAFKA_SEEK: &str = "group of Kafka";
 /// The prefix of a reader's name, what such a reader is called, and the command that moves it. Others are groups.
-const READER_KINDS: [(&str, &str, &str); 4] = [
+const READER_KINDS: [(&str, &str, &str); 5] = [
+    (Gap::KAFKA_PREFIX, "Kafka group", KAFKA_SEEK),
     ("queue:", "queue", "queue"),
     ("deliver:", "delivery", "deliver"),
     ("trigger:", "trigger", "trigger"),
@@ -116,7 +120,7 @@ fn disputed(replica: &ReplicaFindings, shard: ShardId) -> Option<(String, String
     );
     let remedy = format!(
         "Do not replace a disk, because the minority may be right. Run `thalweg admin replicas reconcile {} {} --trust \
-         NODE`, which keeps the records of all replicas, and the reader positions, queues and lease tables of NODE",
+         NODE`, which keeps the records in the logs of all replicas, and the reader positions, queues and lease tables of NODE",
         replica.stream_name, shard.0
     );
     Some((text, remedy))
@@ -204,6 +208,7 @@ fn seek_commands(readers: &[String], stream: &str, shard: ShardId, start: &str) 
     let commands = BTreeSet::from_iter(readers.iter().map(|reader| kind_of(reader).2));
     let lines = commands.iter().map(|command| match *command {
         "group" => format!("`thalweg group seek NAME --stream {stream} --shard {} --to {start}`", shard.0),
+        KAFKA_SEEK => format!("`thalweg group seek NAME --stream {stream} --to {start}` for a stopped Kafka group"),
         job => format!("`thalweg {job} seek NAME --to {start}`"),
     });
     let lines = Vec::from_iter(lines).join(" or ");
@@ -242,13 +247,15 @@ mod tests {
 
     #[test]
     fn a_gap_names_its_records_its_readers_and_every_step_until_it_is_acknowledged() {
-        let mut found = ReplicaFindings { gap: Some(gap(&["billing", "queue:mail", "kcl:audit"])), ..replica(3) };
+        let mut found =
+            ReplicaFindings { gap: Some(gap(&["billing", "queue:mail", "kcl:audit", "kafka:kg"])), ..replica(3) };
         let [problem] = &problems(std::slice::from_ref(&found), None)[..] else { panic!() };
         let text = format!("{}. {}", problem.text, problem.admin_text);
         for expected in [
             "5 records that arrived from 1970-01-01T00:00:01.000Z to 1970-01-01T00:01:01.000Z in shardId-000000000003",
             "2 of them were appended again",
-            "group `billing`, queue `mail`, KCL application `audit`",
+            "group `billing`, queue `mail`, KCL application `audit`, Kafka group `kg`",
+            "`thalweg group seek NAME --stream orders --to 1970-01-01T00:00:01.000Z` for a stopped Kafka group",
             "`thalweg group seek NAME --stream orders --shard 3 --to 1970-01-01T00:00:01.000Z`",
             "`thalweg queue seek NAME --to 1970-01-01T00:00:01.000Z`",
             "new backup",

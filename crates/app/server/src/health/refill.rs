@@ -4,7 +4,7 @@
 //! lacks a replica, and the operator may then erase the next disk.
 //!
 //! Holds: only the catalog decides how many replicas a shard needs, and whether it is beyond repair. A node that does not
-//! respond can therefore delay the verdict, but never bring it forward.
+//! respond can therefore only delay the verdict, until the catalog declares it dead.
 
 use std::collections::BTreeSet;
 use std::fmt;

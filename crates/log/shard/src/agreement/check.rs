@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use thalweg_catalog::{FeatureLevel, NodeState};
-use thalweg_raft::{Comparison, ProposeError};
+use thalweg_raft::{Comparison, Fitness, ProposeError};
 use thalweg_types::NodeId;
 
 use super::{AgreementChange, AgreementError, Compared, Dispute, Standing};
@@ -30,12 +30,18 @@ fn change_by(comparison: &Comparison, known: Option<&Dispute>) -> Option<Agreeme
     }
 }
 
+/// Whether a shard may continue without a node's replica. That replica may be the only one that is right, or the only
+/// evidence of a gap, however long it is away. So only an operator gives it up.
+fn is_given_up(state: NodeState) -> bool {
+    matches!(state, NodeState::Dead { draining: true, .. } | NodeState::Removed)
+}
+
 impl Replica {
     /// Compares the states of the shard's replicas now, after a repair if one is due. Works only on the leader.
     pub async fn compare(&self) -> Result<Compared, AgreementError> {
         let _turn = self.agreement_keeper.turn.lock().await;
         if self.state().awaits_repair() {
-            self.repair(self.node_id()).await?;
+            self.repair(None).await?;
         }
         let comparison = self.compare_states().await?;
         self.append_copies().await?;
@@ -46,7 +52,7 @@ impl Replica {
     /// Works only on the leader.
     pub async fn reconcile(&self, trusted: NodeId) -> Result<(), AgreementError> {
         let _turn = self.agreement_keeper.turn.lock().await;
-        self.repair(trusted).await?;
+        self.repair(Some(trusted)).await?;
         self.append_copies().await
     }
 
@@ -65,7 +71,7 @@ impl Replica {
         let mut comparison = self.group().compare(&self.members()).await?;
         // After a recovery, followers may have inherited more than the log that was continued.
         if comparison.differing_parts().iter().any(|part| part == STANDING_PART) {
-            self.repair(self.node_id()).await?;
+            self.repair(None).await?;
             comparison = self.group().compare(&self.members()).await?;
         }
         let change = self.state().with(|state| change_by(&comparison, state.agreement().dispute.as_ref()));
@@ -96,7 +102,9 @@ impl Replica {
         let refusal = match findings.dispute {
             Some(_) => DISPUTED,
             None if findings.pending_copies > 0 => "restored records have yet to be appended again",
-            None if findings.hidden.is_some() || self.needs_own_audit() => UNREPAIRED,
+            None if self.state().may_hide_records() => UNREPAIRED,
+            // Removing the entries that a follower hides would remove the only evidence of its gap.
+            None if findings.awaits_repair && self.group().has_voter(Fitness::OldRecordsUnreadable) => UNREPAIRED,
             None if can_compare && self.agreement_keeper.agreed_through() < index => {
                 "most replicas of the shard could not be compared"
             }
@@ -108,8 +116,7 @@ impl Replica {
     /// Fails if these voters would leave out a replica that may be the only one that is right.
     pub(crate) fn check_removals(&self, voters: &BTreeSet<NodeId>) -> Result<(), AgreementError> {
         let disputing = self.findings().dispute.map(|dispute| dispute.sides.concat()).unwrap_or_default();
-        let mut leaving = self.lasting_voters().into_iter().filter(|voter| !voters.contains(voter));
-        match leaving.any(|voter| disputing.contains(&voter)) {
+        match self.lasting_voters().difference(voters).any(|leaving| disputing.contains(leaving)) {
             true => Err(AgreementError::Failed(DISPUTED.to_owned())),
             false => Ok(()),
         }
@@ -119,10 +126,8 @@ impl Replica {
     /// rejected batch whenever it cannot prove that the rejection was right.
     pub(crate) async fn vouch(&self) -> Result<(), ProposeError> {
         let level = self.node().feature_level();
-        let is_new = self
-            .state()
-            .with(|state| state.agreement().standing == Standing::Unchecked && state.extent().before_local().is_none());
-        if is_new && level >= FeatureLevel::AGREEMENT {
+        let is_unchecked = self.state().with(|state| state.agreement().standing == Standing::Unchecked);
+        if is_unchecked && !self.state().is_trimmed() && level >= FeatureLevel::AGREEMENT {
             let vouch = ShardCommand::Agreement { change: AgreementChange::Vouch, at: self.node().clock.now() };
             self.group().propose(vouch.to_payload(Bytes::new(), level)?).await?.outcome().await?;
         }
@@ -150,12 +155,11 @@ impl Replica {
         status.voters.into_iter().chain(status.learners).chain(self.spec().replicas.iter().copied()).collect()
     }
 
-    /// The voters that the cluster has not given up. A node that is merely disconnected counts.
+    /// The voters that no operator has given up.
     pub(super) fn lasting_voters(&self) -> BTreeSet<NodeId> {
         let catalog = self.node().catalog();
         let state_of = |node: NodeId| Some(catalog.as_ref()?.node(node)?.state);
-        let is_given_up = |node: NodeId| matches!(state_of(node), Some(NodeState::Dead { .. } | NodeState::Removed));
-        self.status().voters.into_iter().filter(|voter| !is_given_up(*voter)).collect()
+        self.status().voters.into_iter().filter(|voter| !state_of(*voter).is_some_and(is_given_up)).collect()
     }
 }
 
@@ -187,5 +191,11 @@ mod tests {
             [change(&[1, 1, 1]), change(&[1, 1])],
             [Some(AgreementChange::Settle), Some(AgreementChange::Settle)]
         );
+    }
+
+    #[test]
+    fn a_replica_that_stays_away_is_given_up_only_by_an_operator() {
+        let dead = |draining| NodeState::Dead { since: Default::default(), draining };
+        assert!(is_given_up(dead(true)) && !is_given_up(dead(false)) && !is_given_up(NodeState::Draining));
     }
 }

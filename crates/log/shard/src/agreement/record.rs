@@ -47,7 +47,7 @@ pub struct Span {
 }
 
 impl Span {
-    pub(super) fn of(batch: EntryFacts) -> Span {
+    pub(crate) fn of(batch: EntryFacts) -> Span {
         let EntryFacts { index, arrived, record_count } = batch;
         Span { first_index: index, first_arrived: arrived, last_arrived: arrived, records: record_count.into() }
     }
@@ -78,9 +78,16 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// This gap, together with an earlier one that is not acknowledged yet.
+    /// Marks a Kafka group among the readers, because it is moved in another way.
+    pub const KAFKA_PREFIX: &str = "kafka:";
+
+    /// This gap, together with an earlier one. Of one that is acknowledged, only the first index still matters, to backups.
     pub(crate) fn after(self, earlier: Option<Gap>) -> Gap {
-        let Some(earlier) = earlier.filter(|earlier| !earlier.is_acknowledged) else { return self };
+        let Some(earlier) = earlier else { return self };
+        if earlier.is_acknowledged {
+            let first_index = self.span.first_index.min(earlier.span.first_index);
+            return Gap { span: Span { first_index, ..self.span }, ..self };
+        }
         let readers = BTreeSet::from_iter(self.readers.into_iter().chain(earlier.readers));
         Gap {
             span: self.span.joined(earlier.span),

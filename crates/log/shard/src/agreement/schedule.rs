@@ -39,8 +39,6 @@ struct Progress {
     error: Option<String>,
     /// The index of the last comparison in which a majority has agreed, and no replica has differed.
     agreed_through: u64,
-    /// The index up to which this replica has audited its own log.
-    audited_through: u64,
 }
 
 impl AgreementKeeper {
@@ -48,15 +46,8 @@ impl AgreementKeeper {
         // A recovery restarts the nodes, and can leave replicas different only if some started from a snapshot.
         let now = Instant::now();
         let compare_at = if state.is_trimmed() { now } else { now + interval };
-        let progress = Progress {
-            compare_at,
-            retry_at: now,
-            is_running: false,
-            failures: 0,
-            error: None,
-            agreed_through: 0,
-            audited_through: 0,
-        };
+        let progress =
+            Progress { compare_at, retry_at: now, is_running: false, failures: 0, error: None, agreed_through: 0 };
         AgreementKeeper { turn: tokio::sync::Mutex::default(), progress: Mutex::new(progress) }
     }
 
@@ -66,14 +57,6 @@ impl AgreementKeeper {
 
     pub(super) fn note_agreement(&self, index: u64) {
         self.progress.lock().agreed_through = index;
-    }
-
-    pub(super) fn audited_through(&self) -> u64 {
-        self.progress.lock().audited_through
-    }
-
-    pub(super) fn note_audit(&self, index: u64) {
-        self.progress.lock().audited_through = index;
     }
 
     pub(super) fn lasting_error(&self) -> Option<String> {
@@ -129,7 +112,7 @@ impl Replica {
         };
         let is_judge = self.is_leading() && self.node().feature_level() >= FeatureLevel::AGREEMENT;
         // The repair makes the leader's own audit unnecessary, unless it fails.
-        let work = if (!is_judge || has_failed) && self.needs_own_audit() {
+        let work = if (!is_judge || has_failed) && self.state().needs_own_audit() {
             Work::AuditOwnLog
         } else if is_judge && (is_time_to_compare || self.has_open_findings()) {
             Work::Compare

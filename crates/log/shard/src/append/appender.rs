@@ -411,6 +411,7 @@ impl Appender {
     ) -> Result<(SubmittedAppend, Bytes), AppendError> {
         let spec = self.spec.borrow().clone();
         self.check_key_epoch(&key, &spec)?;
+        self.check_predecessors(merged.iter().flat_map(MergedBatches::as_slice).map(|batch| batch.tag()).chain(tag))?;
         let record_count = batch.record_count() as u32;
         let (sender, outcome) = watch::channel(None);
         let now = self.now();

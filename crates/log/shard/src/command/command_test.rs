@@ -53,7 +53,11 @@ fn any_command() -> impl Strategy<Value = ShardCommand> {
         }),
         (any::<Vec<(u16, u64)>>(), time())
             .prop_map(|(starts, at)| ShardCommand::DeleteRecords { starts: starts.into_iter().collect(), at }),
-        (any::<u64>(), time()).prop_map(|(after, at)| ShardCommand::Reconcile { after, at }),
+        (any::<(u64, Vec<u8>)>(), time()).prop_map(|((after, state), at)| ShardCommand::Reconcile {
+            after,
+            state: state.into(),
+            at
+        }),
         (any::<u64>(), time())
             .prop_map(|(index, at)| ShardCommand::Agreement { change: AgreementChange::Copied(index), at }),
         (any_tier_change(), time()).prop_map(|(change, at)| ShardCommand::Tier { change, at }),
@@ -88,7 +92,7 @@ fn a_command_becomes_an_entry_from_the_level_that_introduced_it() {
         (ShardCommand::ExpireProducers { through: 1, at }, 6),
         (ShardCommand::KeyFence { epoch: 1, at }, 5),
         (ShardCommand::Agreement { change: AgreementChange::Vouch, at }, 7),
-        (ShardCommand::Reconcile { after: 1, at }, 7),
+        (ShardCommand::Reconcile { after: 1, state: Bytes::new(), at }, 7),
         (ShardCommand::Tables { at }, 3),
         (ShardCommand::Seal { reshard: 1, at }, 1),
         (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),

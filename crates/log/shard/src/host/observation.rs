@@ -43,7 +43,8 @@ impl Host {
             learners,
             sealed_at: sealed.map(|_| spec.end_number(last)),
             end_offsets: ends.iter().flatten().map(|end| end.offset).collect(),
-            expired: sealed.is_some() && self.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
+            expired: sealed.is_some()
+                && self.node.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
             behind,
             write: replica.write_rate(),
             key_epochs: key_epochs.unwrap_or_default(),

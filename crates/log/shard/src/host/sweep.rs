@@ -45,7 +45,7 @@ pub(super) async fn run(host: Arc<Host>) {
     let mut replicated = host.node.options.memory.count(0);
     for number in 1_u64.. {
         ticks.tick().await;
-        host.steady_clock.start_comparison();
+        host.node.steady_clock.start_comparison();
         let replicas = host.replicas();
         let state_bytes: usize = replicas.iter().map(|replica| replica.state().memory_bytes()).sum();
         replicated.set(state_bytes + calls::sweep(&host.node, &replicas));
@@ -129,7 +129,7 @@ pub(super) async fn trim<F: Future<Output = Vec<ReplicaSpec>>>(host: Arc<Host>, 
 
 async fn sweep_retention(host: &Arc<Host>, confirmed: impl Future<Output = Vec<ReplicaSpec>>) {
     // Read the clock first: what was past retention by then was so before any change that is made later.
-    let now = match host.steady_clock.now() {
+    let now = match host.node.steady_clock.now() {
         Ok(now) => now,
         Err(why) => return tracing::warn!(%why, "cannot trim expired records yet"),
     };

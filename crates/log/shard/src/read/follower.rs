@@ -16,13 +16,13 @@ const APPLY_TIMEOUT: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// See [`thalweg_raft::Group::is_current`]. A follower that hides records is never current.
+    /// See [`thalweg_raft::Group::is_current`]. A follower that may hide records is never current.
     pub fn is_current(&self) -> bool {
         self.group().is_current() && !self.is_incomplete_follower()
     }
 
     fn is_incomplete_follower(&self) -> bool {
-        self.state().hidden().is_some() && !self.is_leading()
+        self.state().may_hide_records() && !self.is_leading()
     }
 
     /// The index that another replica must apply to serve a read from `from`; `None` if no whole batch is unread.

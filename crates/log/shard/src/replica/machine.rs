@@ -13,7 +13,7 @@ use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMill
 use tokio::sync::watch;
 
 use super::withdrawn;
-use crate::agreement::{Span, Standing};
+use crate::agreement::{OwnAudit, Standing};
 use crate::calls::SharedTable;
 use crate::calls::table::{CallEntry, CallTable, Stored};
 use crate::command::{CommandError, EntryFacts, ShardCommand};
@@ -44,8 +44,7 @@ pub(crate) struct SharedState {
     topic_readers: TopicReaders,
     applied: Mutex<EntryId>,
     replacements: AtomicU64,
-    /// The records that this replica has found itself to hide, until the repair.
-    hidden: Mutex<Option<Span>>,
+    pub(crate) own_audit: Mutex<OwnAudit>,
 }
 
 impl SharedState {
@@ -64,7 +63,7 @@ impl SharedState {
             topic_readers: TopicReaders::default(),
             applied: Mutex::default(),
             replacements: AtomicU64::new(0),
-            hidden: Mutex::default(),
+            own_audit: Mutex::default(),
         })
     }
 
@@ -96,16 +95,6 @@ impl SharedState {
     /// Whether a new replica would start from a snapshot.
     pub(crate) fn is_trimmed(&self) -> bool {
         self.with(|state| trim_point(state, &self.tables.lock()).is_some())
-    }
-
-    /// The records that this replica has wrongly rejected, as far as its own audit shows.
-    pub(crate) fn hidden(&self) -> Option<Span> {
-        let hidden = *self.hidden.lock();
-        hidden.filter(|_| self.awaits_repair())
-    }
-
-    pub(crate) fn set_hidden(&self, hidden: Option<Span>) {
-        *self.hidden.lock() = hidden;
     }
 
     /// What the readers of partitions share.
@@ -158,17 +147,16 @@ impl SharedState {
         Ok(outcome)
     }
 
-    fn apply_reconcile(&self, index: u64, after: u64, body: &[u8]) -> Result<ApplyOutcome, RestoreError> {
+    fn apply_reconcile(&self, index: u64, after: u64, saved: &[u8]) -> Result<ApplyOutcome, RestoreError> {
         if after.checked_add(1) != Some(index) || self.with(ReplicatedState::is_ahead) {
             return Ok(ApplyOutcome::Superseded);
         }
-        let (reconciled, mut tables) = decoding(body.len(), || decode(body))?;
+        let (reconciled, mut tables) = decoding(saved.len(), || decode(saved))?;
         tables.adopt_later_start(&self.tables.lock());
         let mut state = self.with(ReplicatedState::clone);
         let shows_other_entries = state.adopt(index, reconciled);
         let ledger = (!shows_other_entries).then(|| self.ledger_for(&state));
         self.replace((state, tables), ledger);
-        self.set_hidden(None);
         Ok(ApplyOutcome::Done)
     }
 
@@ -243,8 +231,8 @@ impl StateMachine for ShardMachine {
     fn apply(&mut self, index: u64, payload: &Payload) -> Result<Bytes, UnknownCommand> {
         let unknown = |error: CommandError| UnknownCommand { index, reason: error.to_string() };
         let command = ShardCommand::decode(&payload.head).map_err(unknown)?;
-        if let ShardCommand::Reconcile { after, .. } = command {
-            let outcome = self.0.apply_reconcile(index, after, &payload.body);
+        if let ShardCommand::Reconcile { after, state, .. } = &command {
+            let outcome = self.0.apply_reconcile(index, *after, if state.is_empty() { &payload.body } else { state });
             return outcome.map(|it| it.encode()).map_err(|error| UnknownCommand { index, reason: error.to_string() });
         }
         if let ShardCommand::Tables { at } = command

@@ -7,9 +7,11 @@
 //! | ends and starts of partitions | the highest of all replicas, so that no offset is used twice |
 //! | everything else | the trusted replica |
 //!
-//! Holds: the start of the log moves back on no replica, not even on one that the leader could not ask.
+//! Holds: the start of the log moves back on no replica, not even on one that the leader could not ask. The
+//! caller must therefore check first whether a replica [may lose records](ReplicatedState::may_lose_records_to).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use thalweg_types::Partition;
 
@@ -35,19 +37,19 @@ pub(crate) struct Verdicts {
     pub(crate) producers: ProducerWindows,
     /// The ends that restored batches give to their partitions.
     pub(crate) ends: BTreeMap<Partition, End>,
+    /// The offsets at which the children of a closed shard begin.
+    pub(crate) continued: BTreeMap<Partition, u64>,
     /// For each key epoch, the last batch before its fence.
     pub(crate) fences: BTreeMap<u64, u64>,
 }
 
 impl ReplicatedState {
-    /// The state with which all replicas continue after the entry at `index`. `self` is the trusted one. `continued` has the
-    /// offsets at which the children of a closed shard begin.
+    /// The state with which all replicas continue after the entry at `index`. `self` is the trusted one.
     pub(crate) fn reconciled<'s>(
         mut self,
         index: u64,
         others: impl Iterator<Item = &'s ReplicatedState>,
         verdicts: Option<Verdicts>,
-        continued: &BTreeMap<Partition, u64>,
     ) -> ReplicatedState {
         for other in others {
             self.last = self.last.into_iter().chain(other.last).max_by_key(|last| last.index);
@@ -58,7 +60,6 @@ impl ReplicatedState {
         if let Some(verdicts) = verdicts {
             self.take_verdicts(verdicts);
         }
-        self.partitions.end_before(continued);
         self.rejected_entries = self.rejected_entries.split_off(&self.extent().local_first());
         self.producers_until = None;
         let log = LogEnds { trim: self.trim(), last: self.last };
@@ -78,6 +79,7 @@ impl ReplicatedState {
         self.last = self.last_before_log().into_iter().chain(verdicts.last).max_by_key(|last| last.index);
         self.producers = verdicts.producers;
         verdicts.ends.into_iter().for_each(|(partition, end)| self.partitions.raise_to(partition, end));
+        self.partitions.end_before(&verdicts.continued);
         self.key_fences.raise(&verdicts.fences);
         self.agreement.copies.extend(verdicts.copies);
     }
@@ -96,6 +98,32 @@ impl ReplicatedState {
         if let Some(deleted) = deleted.filter(|_| !self.bases.is_used()) {
             self.trim_to(index, deleted);
         }
+    }
+
+    /// The entries that this replica has in its log, and another one has moved to object storage.
+    fn tiered_only_by(&self, other: &ReplicatedState) -> Range<u64> {
+        let others = other.extent();
+        let first = self.extent().local_first().max(others.kept_first());
+        first..others.local_first().max(first)
+    }
+
+    /// Whether this replica may serve records that it would lose with the other one's start of the log. The other one's
+    /// objects have only what it served itself.
+    pub(crate) fn may_lose_records_to(&self, other: &ReplicatedState) -> bool {
+        let tiered = self.tiered_only_by(other);
+        !tiered.is_empty() && self.last.is_some_and(|last| last.index >= tiered.start)
+    }
+
+    /// The batches that this replica hides and another one has tiered. No audit can read them, so each counts as one record,
+    /// and the times are bounds.
+    pub(crate) fn hidden_in_tiers_of(&self, other: &ReplicatedState) -> Option<Span> {
+        let mut hidden = self.rejected_entries.range(self.tiered_only_by(other));
+        Some(Span {
+            records: hidden.clone().count() as u64,
+            first_index: *hidden.next()?,
+            first_arrived: self.last_before_log().map(|before| before.arrived).unwrap_or_default(),
+            last_arrived: other.extent().before_local()?.arrived,
+        })
     }
 
     /// Applies the `Reconcile` command at `index`. Returns whether readers see other entries than before.

@@ -13,14 +13,14 @@ use thalweg_types::{
     UnixMillis,
 };
 
-use crate::agreement::{AgreementChange, Dispute};
+use crate::agreement::{AgreementChange, Dispute, Gap, Span};
 use crate::command::{EntryFacts, MergedBatch, MergedBatches, Numbering, ProducerTag, ShardCommand};
 use crate::cursor::CursorChange;
 use crate::cursor::cursor_test::any_change;
 use crate::queue::change::{Action, Counted, Opening, ReopenedRecord, Reopening, Turn};
 use crate::queue::{KnownQueues, Place, QueueChange};
 use crate::replica::machine::{ShardMachine, SharedState};
-use crate::state::{ReplicatedState, TierChange};
+use crate::state::{ReplicatedState, TierChange, Verdicts};
 use crate::tables::state::TablesState;
 
 /// The random part of one entry.
@@ -197,12 +197,14 @@ generators! { draw;
         draw.agreement(AgreementChange::Dispute(dispute))
     },
     1, ShardCommand::Agreement { change: AgreementChange::Settle, .. } => draw.agreement(AgreementChange::Settle),
-    1, ShardCommand::Agreement { change: AgreementChange::Copied(_), .. } => draw.agreement(AgreementChange::Copied(1)),
+    1, ShardCommand::Agreement { change: AgreementChange::Copied(_), .. } => {
+        draw.agreement(AgreementChange::Copied(*draw.state.agreement().copies.first()?))
+    },
     1, ShardCommand::Agreement { change: AgreementChange::Acknowledge, .. } => draw.agreement(AgreementChange::Acknowledge),
     2, ShardCommand::Reconcile { .. } => {
-        let reconciled = draw.state.clone().reconciled(draw.index, [].into_iter(), None, &Default::default());
-        draw.body = draw.tables.save_with(reconciled.encode());
-        ShardCommand::Reconcile { after: draw.index.saturating_sub(1 + draw.below(4) / 3), at: draw.at }
+        let saved = draw.reconciled();
+        let state = if draw.below(2) == 0 { saved } else { std::mem::replace(&mut draw.body, saved) };
+        ShardCommand::Reconcile { after: draw.index.saturating_sub(1 + draw.below(4) / 3), state, at: draw.at }
     },
 }
 
@@ -275,6 +277,29 @@ impl Draw {
         let mut turn = Turn { generation, version, runs: Vec::new() };
         turn.push(Place::new(self.any_batch()?.index, 0), actions[self.below(5) as usize % 3].clone());
         Some(turn)
+    }
+
+    /// The state after a repair that may move a batch, and report it.
+    fn reconciled(&mut self) -> Bytes {
+        let verdicts = self.any_batch().filter(|_| self.below(2) == 0).map(|moved| Verdicts {
+            rejected: (1..self.index).filter(|index| *index == moved.index || !self.state.is_data(*index)).collect(),
+            copies: vec![moved.index],
+            restored: Some(Span::of(moved)),
+            last: self.batches.iter().rfind(|batch| **batch != moved).copied(),
+            ..Verdicts::default()
+        });
+        let restored = verdicts.as_ref().and_then(|verdicts| verdicts.restored);
+        let mut state = self.state.clone().reconciled(self.index, [].into_iter(), verdicts);
+        if let Some(span) = restored {
+            state.report(Gap {
+                span,
+                moved_records: 1,
+                readers: Vec::new(),
+                repaired_at: self.at,
+                is_acknowledged: false,
+            });
+        }
+        self.tables.save_with(state.encode())
     }
 
     fn agreement(&self, change: AgreementChange) -> ShardCommand {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_shard::agreement::{AgreementError, CopyOutcome, RecordCopy};
-use thalweg_shard::command::{Numbering, ProducerTag, ShardCommand};
+use thalweg_shard::command::{EntryFacts, Numbering, ProducerTag, ShardCommand};
 use thalweg_shard::read::{ReadError, ReadPosition};
 use thalweg_shard::state::TierChange;
 use thalweg_shard::{ChangeError, Options, Replica, ShardHost};
@@ -136,6 +136,8 @@ async fn a_wrong_replica_avoids_readers_until_the_upgrade_is_final_and_is_repair
     let group = cluster.node(leader.node_id().0).groups.get(GROUP).unwrap();
     until("it does not lead", || async { !group.may_balance_to(NodeId(3)) }).await;
 
+    assert!(is_held(&cluster, leader.node_id().0).await, "a correct leader would tier the evidence");
+
     set_level(&cluster, FeatureLevel::CURRENT);
     all_serve(&cluster, &RETAINED).await;
     let gap = wrong.findings().gap.unwrap();
@@ -174,6 +176,50 @@ async fn a_forked_topic_keeps_both_histories_and_gives_each_offset_to_one_record
     let runs = batches.iter().flat_map(|read| BatchOffsets::of(&read.batch).unwrap().runs());
     assert!(runs.filter(|run| run.records > 0).map(|run| run.first).eq(INHERITED + 1..=INHERITED + 6));
     assert_eq!(wrong.findings().gap.map(|gap| (gap.span.records, gap.moved_records)), Some((6, 1)));
+}
+
+/// Cuts the log behind the batch `last`, past all holds, as a leader of release 0.3.0 does.
+async fn cut_as_released(cluster: &Cluster, from: u64, last: EntryFacts) {
+    let change = TierChange::Cut { from, last, records: 1, bytes: 9, generation: 0 };
+    let cut = ShardCommand::Tier { change, at: cluster.clock.now() }.to_payload(Bytes::new(), BEFORE).unwrap();
+    let group = cluster.node(cluster.leader(1).await.node_id().0).groups.get(GROUP).unwrap();
+    group.propose(cut).await.unwrap().outcome().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hidden_records_that_a_right_leader_has_tiered_are_part_of_the_gap() {
+    let (cluster, _) = with_new_replica(BEFORE, &spec(1, &[1, 2, 3])).await;
+    let (leader, wrong) = (cluster.leader(1).await, cluster.replica(3, 1).await);
+    until("it notices", || async { wrong.findings().hidden.is_some_and(|span| span.records == 5) }).await;
+    let (hidden, extent) = (wrong.findings().hidden.unwrap(), leader.extent());
+    cut_as_released(&cluster, extent.local_first(), extent.last.unwrap()).await;
+    set_level(&cluster, FeatureLevel::CURRENT);
+    until("it is repaired", || async { !wrong.findings().awaits_repair }).await;
+    let span = wrong.findings().gap.unwrap().span;
+    assert_eq!((span.first_index, span.records, wrong.extent()), (hidden.first_index, 5, leader.extent()));
+    assert!(span.first_arrived <= hidden.first_arrived && hidden.last_arrived <= span.last_arrived);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_repair_discards_the_log_that_only_a_wrong_replica_has_tiered() {
+    let (cluster, _) = with_new_replica(BEFORE, &spec(1, &[1, 2, 3])).await;
+    let (leader, wrong) = (cluster.leader(1).await, cluster.replica(3, 1).await);
+    until("it notices", || async { wrong.findings().hidden.is_some_and(|span| span.records == 5) }).await;
+    let first = leader.extent().local_first();
+    cut_as_released(&cluster, first, leader.extent().last.unwrap()).await;
+    append(&leader, &["7"]).await;
+    cut_as_released(&cluster, first, leader.extent().last.unwrap()).await;
+    until("it has tiered its own view", || async { wrong.extent().local_first() > leader.extent().local_first() })
+        .await;
+    let kept = leader.extent();
+
+    set_level(&cluster, FeatureLevel::CURRENT);
+    until("a dispute", || async { leader.findings().dispute.is_some() }).await;
+    assert_eq!(leader.findings().dispute.unwrap().sides, [vec![NodeId(3)], vec![NodeId(1), NodeId(2)]]);
+    assert!(leader.reconcile(NodeId(1)).await.is_err_and(|error| error.to_string().contains("`--trust 3`")));
+    assert_eq!(leader.extent(), kept);
+    leader.reconcile(NodeId(3)).await.unwrap();
+    assert_eq!((leader.findings().dispute, leader.extent()), (None, wrong.extent()));
 }
 
 /// Gives node 3 another version of the leader's newest entry, with an arrival that makes it reject the batch.

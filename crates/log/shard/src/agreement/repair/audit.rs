@@ -217,13 +217,13 @@ impl Audit {
         mut self,
         first_index: u64,
         dropped_until: UnixMillis,
-        continued: &BTreeMap<Partition, u64>,
+        continued: BTreeMap<Partition, u64>,
     ) -> Verdicts {
-        for (partition, offset) in continued {
+        for (partition, offset) in &continued {
             self.make_room(Axis::Offset(*partition), *offset);
         }
         let Audit { rejected, producers, ends, fences, last_undisputed: last, .. } = self;
-        let mut verdicts = Verdicts { rejected, producers, ends, fences, last, ..Verdicts::default() };
+        let mut verdicts = Verdicts { rejected, producers, ends, continued, fences, last, ..Verdicts::default() };
         for Candidate { facts, fits, own_batches } in self.candidates {
             let is_deleted = facts.index < first_index.max(self.deleted_through + 1) || facts.arrived < dropped_until;
             if is_deleted || own_batches == 0 {

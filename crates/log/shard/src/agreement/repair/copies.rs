@@ -69,8 +69,12 @@ impl Replica {
     }
 
     async fn append_copy(&self, CommittedEntry { index, payload, .. }: CommittedEntry) -> Result<(), AgreementError> {
-        let is_dropped = |arrived| self.spec().dropped_until.is_some_and(|until| arrived < until);
-        let Some(entry) = as_data(index, payload).filter(|entry| !is_dropped(entry.facts.arrived)) else {
+        // A copy arrives now, so it would give expired records another retention period.
+        let spec = self.spec();
+        let hold_ms = spec.holds.iter().map(|hold| hold.hold_ms).max().unwrap_or(0);
+        let expired_until = spec.deletable_until(self.node().steady_clock.now().map_err(failed)?).minus_ms(hold_ms);
+        let kept_since = expired_until.max(spec.dropped_until.unwrap_or_default());
+        let Some(entry) = as_data(index, payload).filter(|entry| entry.facts.arrived >= kept_since) else {
             return Ok(());
         };
         let plain = self.decrypt(entry).await.map_err(failed)?;

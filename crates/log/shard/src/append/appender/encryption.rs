@@ -35,9 +35,10 @@ impl Appender {
         Ok(WriteKey { key: Some(key), epoch })
     }
 
-    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream, or the replica hides records.
+    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream, or the replica may hide
+    /// records.
     pub(crate) fn check_fitness(&self) {
-        let by_records = if self.state.hidden().is_some() { Fitness::OldRecordsUnreadable } else { Fitness::Fit };
+        let by_records = if self.state.may_hide_records() { Fitness::OldRecordsUnreadable } else { Fitness::Fit };
         self.group.set_fitness(self.fitness_by_keys().max(by_records));
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use thalweg_catalog::FeatureLevel;
 
 use super::Appender;
+use crate::append::AppendError;
 use crate::command::{ProducerTag, ShardCommand};
 
 /// After this time the batch is refused, and its sender waits for the outcome of the predecessor instead.
@@ -39,11 +40,17 @@ impl Appender {
         }
     }
 
-    /// The command without the predecessors that are stored already, if replicas might reject it for them.
+    /// Refuses batches that could be proposed only with their predecessors. They arrived while this replica was taking over.
+    pub(super) fn check_predecessors(&self, mut tags: impl Iterator<Item = ProducerTag>) -> Result<(), AppendError> {
+        if self.avoids_pipelined_entries() && !tags.all(|tag| self.is_predecessor_stored(tag)) {
+            return Err(AppendError::Unavailable { reason: "the preceding batch is not stored yet".to_owned() });
+        }
+        Ok(())
+    }
+
+    /// The command without its predecessors, if replicas might reject it for them. They must have been checked.
     pub(super) fn without_predecessors(&self, command: ShardCommand) -> ShardCommand {
-        if !self.avoids_pipelined_entries()
-            || !command.batches().iter().all(|(tag, _)| self.is_predecessor_stored(*tag))
-        {
+        if !self.avoids_pipelined_entries() {
             return command;
         }
         match command {

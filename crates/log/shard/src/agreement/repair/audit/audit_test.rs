@@ -147,7 +147,7 @@ impl Cluster {
         }
     }
 
-    fn audit(&self, continued: &BTreeMap<Partition, u64>) -> Verdicts {
+    fn audit(&self, continued: BTreeMap<Partition, u64>) -> Verdicts {
         let first = self.replicas.iter().map(ReplicatedState::horizon).max().unwrap();
         let mut audit = Audit::new(first, self.replicas[self.leader].producers().clone(), true);
         for index in first..=self.log.len() as u64 {
@@ -158,9 +158,9 @@ impl Cluster {
     }
 
     fn repaired(&self) -> ReplicatedState {
-        let verdicts = self.audit(&BTreeMap::new());
+        let verdicts = self.audit(BTreeMap::new());
         let trusted = self.replicas[self.leader].clone();
-        trusted.reconciled(self.log.len() as u64 + 1, self.replicas.iter(), Some(verdicts), &BTreeMap::new())
+        trusted.reconciled(self.log.len() as u64 + 1, self.replicas.iter(), Some(verdicts))
     }
 
     fn batch_at(&self, index: u64) -> (ProducerId, u64) {
@@ -199,7 +199,7 @@ proptest! {
     fn a_cluster_that_never_rebuilt_a_replica_gains_no_record(is_topic: bool, mut steps in vec(any_step(), 0..50)) {
         steps.retain(|step| !matches!(step, Step::Rebuild { .. } | Step::Trim { .. }));
         let cluster = Cluster::after(is_topic, &steps);
-        prop_assert_eq!(cluster.audit(&BTreeMap::new()).restored, None);
+        prop_assert_eq!(cluster.audit(BTreeMap::new()).restored, None);
         prop_assert_eq!(cluster.repaired(), cluster.replicas[0].clone().sound());
     }
 }
@@ -215,12 +215,12 @@ fn records_that_all_replicas_have_rejected_return_to_their_places() {
     let cluster = Cluster::after(true, &[&LOSS[..], &spread].concat());
     assert!(cluster.replicas.iter().all(|state| cluster.served(state).is_empty()));
     assert_eq!(cluster.served(&cluster.repaired()).len(), 5);
-    assert_eq!(cluster.audit(&BTreeMap::new()).restored.map(|span| (span.first_index, span.records)), Some((2, 5)));
+    assert_eq!(cluster.audit(BTreeMap::new()).restored.map(|span| (span.first_index, span.records)), Some((2, 5)));
 }
 
 #[test]
 fn records_whose_offsets_a_child_has_used_are_moved() {
-    let verdicts = Cluster::after(true, &LOSS).audit(&BTreeMap::from([(0, 4)]));
+    let verdicts = Cluster::after(true, &LOSS).audit(BTreeMap::from([(0, 4)]));
     assert_eq!((verdicts.copies, verdicts.last.map(|last| last.index)), (vec![5, 6], Some(4)));
 }
 
@@ -229,5 +229,5 @@ fn a_batch_whose_retained_predecessor_was_never_stored_stays_rejected() {
     let mut cluster = Cluster::after(false, &[WRITE, WRITE, Step::Trim { batches_back: 1 }]);
     let tag = ProducerTag { producer: ProducerId(0), sequence: 4, numbering: Numbering::After { previous: 3 } };
     cluster.commit(ShardCommand::Append { arrived: UnixMillis(9), record_count: 1, tag: Some(tag) }, Bytes::new());
-    assert_eq!(cluster.audit(&BTreeMap::new()).restored, None);
+    assert_eq!(cluster.audit(BTreeMap::new()).restored, None);
 }
