@@ -2,8 +2,8 @@
 //! the records of a key.
 //!
 //! Holds: a write that was called after another position was known has a higher position. The records of
-//! one idempotent client and key rise with their serials, also across splits and merges. Arrival times
-//! never fall within a shard.
+//! one idempotent client and key rise with their serials, also across splits and merges, unless a trim has
+//! removed a record while its predecessor could still be retried. Arrival times never fall within a shard.
 
 use std::collections::HashMap;
 
@@ -90,6 +90,10 @@ fn keys(history: &History, logs: &Logs, lineage: &Lineage, findings: &mut Findin
         let [earlier, later] =
             [pair[0], pair[1]].map(|at| places[at as usize].expect("only writes with a place are left"));
         let write = &history.writes[pair[1] as usize];
+        // The trim has also removed the first copy of the earlier record, so the shard takes its retry for a new one.
+        let retried_until = history.writes[pair[0] as usize].done;
+        let is_retry_of_trimmed =
+            || logs.index_of(later.0).is_some_and(|at| later.1 < logs.shards[at].perhaps_trimmed(retried_until));
         let mut follows = |from, to| *descents.entry((from, to)).or_insert_with(|| lineage.descends(to, from));
         let kind = match () {
             () if earlier.0 == later.0 && earlier.1 < later.1 => continue,
@@ -100,6 +104,9 @@ fn keys(history: &History, logs: &Logs, lineage: &Lineage, findings: &mut Findin
             () if history.reshards.is_empty() => continue,
             () => AnomalyKind::Misrouted,
         };
+        if kind == AnomalyKind::Reordered && is_retry_of_trimmed() {
+            continue;
+        }
         findings.add(kind, later.0, Some(Position(later.1)), || {
             let before = name(&history.writes[pair[0] as usize]);
             format!("{} comes after {before}, which is at {} of {}", name(write), earlier.1, earlier.0)

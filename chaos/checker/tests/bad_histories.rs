@@ -398,6 +398,20 @@ fn a_copy_that_expired_before_its_retry_is_no_duplicate() {
 }
 
 #[test]
+fn a_retry_may_follow_its_successor_only_if_that_was_trimmed_meanwhile() {
+    let kinds = |trimmed_at, before| {
+        let history = ten_and(|h| {
+            h.writes.push(acked(11, 0, 130, 1100, 3000));
+            h.writes.push(Write { key: 11, ..acked(12, 0, 120, 1110, 1150) });
+            h.reads = vec![read(1, 0, 1200, Start::At(Position(120)), &[(120, 12)]), last(99, 0, &[(130, 11)])];
+            h.trims = vec![trim(trimmed_at, before, 8000), trim(4000, 125, 8000)];
+        });
+        check(&history, &Options::default()).unwrap().kinds()
+    };
+    assert_eq!([kinds(2000, 125), kinds(3001, 125), kinds(2000, 115)], [vec![], vec![Reordered], vec![Reordered]]);
+}
+
+#[test]
 fn only_an_earlier_request_that_covers_a_record_allows_its_early_trim() {
     let kinds = |call, before_ms| {
         let history = time_and(|h| {
