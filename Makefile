@@ -222,7 +222,7 @@ simulate-known:
 	$(SIMULATE) sweep --seeds 4 --twice 1 --from 17000000 -- --seconds 55
 
 # The gate never leaves these out. They use the debug build, whose crates `make test` needs anyway.
-SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003 15000000 15000001 17000006
+SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003 15000000 15000001 17000004
 simulate-short:
 	$(CARGO) build $(LOCKED) -p thalweg-simulation
 	printf -- '--seed %s --seconds 30\n' $(SHORT_SEEDS) \

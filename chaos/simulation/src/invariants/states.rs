@@ -18,6 +18,8 @@ use crate::world::World;
 
 /// Number of states that are kept of each group, for replicas that apply an index later than others.
 const KEPT_MAX: usize = 256;
+/// A digest encodes the whole state, so it is computed only at every so many indexes.
+const DIGEST_EVERY: u64 = 16;
 
 /// The recent states of all groups.
 #[derive(Default)]
@@ -57,7 +59,7 @@ impl States {
             return;
         }
         let Some((index, state)) = replica.settled_state() else { return cover_snapshot(world, before, progress) };
-        let digest = replica.digest().map(|(_, digest)| digest);
+        let digest = index.is_multiple_of(DIGEST_EVERY).then(|| replica.digest()).flatten().map(|(_, digest)| digest);
         if let Some(difference) = self.shards.entry(group).or_default().compare(index, node, (state, digest)) {
             world.violated("states", format!("group {group}, index {index}: {difference}"));
         }
@@ -116,8 +118,8 @@ fn describe(first: &impl Debug, second: &impl Debug) -> String {
         let depth = (ours.len() - ours.trim_start().len()) / 4;
         path.resize(depth, None);
         if ours != theirs {
-            let path = Vec::from_iter(path.into_iter().flatten()).join(".");
-            return format!("differ in `{path}`: `{}` and `{}`", ours.trim(), theirs.trim());
+            let path = String::from_iter(path.into_iter().flatten().map(|field| format!("{field}: ")));
+            return format!("have `{path}{}` and `{path}{}`", ours.trim(), theirs.trim());
         }
         path.push(ours.trim().split_once(": ").map(|(field, _)| field));
     }
@@ -135,6 +137,6 @@ mod tests {
         assert_eq!(recent.compare(5, NodeId(1), state(3)), None);
         assert_eq!(recent.compare(6, NodeId(1), state(4)), None);
         assert_eq!(recent.compare(5, NodeId(2), state(3)), None);
-        assert_eq!(recent.compare(5, NodeId(3), state(4)).unwrap(), "node 1 and node 3 differ in `2`: `3,` and `4,`");
+        assert_eq!(recent.compare(5, NodeId(3), state(4)).unwrap(), "node 1 and node 3 have `2: 3,` and `2: 4,`");
     }
 }
