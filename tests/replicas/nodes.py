@@ -28,6 +28,7 @@ class Nodes(Cluster):
         self.ids = range(1, size + 1)
         self.programs = dict.fromkeys(self.ids, program)
         self.settings = {f"THALWEG_{name.upper()}": value for name, value in settings.items()}
+        self.stopped: set[int] = set()
         (folder / "log").touch()
         super().__init__(folder, size)
         self.servers = self.environment["THALWEG_ENDPOINT"]
@@ -58,15 +59,23 @@ class Nodes(Cluster):
         with grpc.insecure_channel(self.address(node), [("grpc.enable_http_proxy", 0)]) as channel:
             return bytes(channel.unary_unary(f"/thalweg.v1.RecordService/{method}")(request, timeout=PATIENCE_SECONDS))
 
+    def assert_none_has_exited(self) -> None:
+        for node in set(self.ids) - self.stopped:
+            if (code := self.nodes[node - 1].poll()) is not None:
+                last_lines = (self.folder / f"log-of-node-{node}").read_text(errors="replace")[-1_000:]
+                raise AssertionError(f"node {node} has exited by itself with code {code}:\n{last_lines}")
+
     def stop(self, node: int, how: signal.Signals = signal.SIGKILL) -> None:
         self.note(f"{how.name} to node {node}")
-        assert self.nodes[node - 1].poll() is None, f"node {node} has exited by itself"
+        self.assert_none_has_exited()
+        self.stopped.add(node)
         self.nodes[node - 1].send_signal(how)
         self.nodes[node - 1].wait(PATIENCE_SECONDS)
 
     def start_again(self, *nodes: int) -> None:
         for node in nodes:
             self.nodes[node - 1] = self.start(*self.commands[node - 1])
+            self.stopped.discard(node)
         wait_until(f"the nodes {nodes} are ready", lambda: all(is_ready(self.admins[node - 1]) for node in nodes))
 
     @contextmanager
@@ -83,6 +92,7 @@ class Nodes(Cluster):
         """Repeats an idempotent command until it succeeds, because a fault may still be taking effect."""
 
         def attempt() -> subprocess.CompletedProcess[str] | None:
+            self.assert_none_has_exited()
             ended = self.attempt(*arguments)
             self.note(f"thalweg {' '.join(arguments)}: exit code {ended.returncode} {ended.stderr.strip()}")
             return ended if ended.returncode == 0 else None
