@@ -19,7 +19,7 @@ use std::io;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -174,6 +174,7 @@ impl RaftGroups {
         let Some(group) = self.0.remove(id) else { return };
         self.0.node.awake.lock().remove(&id);
         group.set_fitness(Fitness::Fit);
+        group.replica().core.is_closing.store(true, Release);
         group.replica().tasks.lock().drain(..).for_each(|task| task.abort());
         group.replica().repairer.close();
         let _ = group.replica().core.raft().shutdown().await;
@@ -393,5 +394,13 @@ mod tests {
         assert!(waiting.await.unwrap().is_some());
         assert!(began.elapsed() < Duration::from_secs(10), "it has to learn of the group when it opens");
         assert!(groups.0.awaited.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_that_sees_its_group_being_closed_does_not_fail_the_node() {
+        let (groups, group) = first_member().await;
+        groups.close(group.id()).await;
+        group.replica().core.report_stopped();
+        assert_eq!(*groups.failure().borrow(), None);
     }
 }

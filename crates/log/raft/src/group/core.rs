@@ -31,6 +31,8 @@ pub(crate) struct RaftCore {
     pub(crate) heartbeat_at: Mutex<Instant>,
     /// See [`Group::set_background`](crate::Group::set_background).
     pub(crate) is_background: AtomicBool,
+    /// Set before the group is closed on purpose.
+    pub(crate) is_closing: AtomicBool,
     raft: Raft,
     /// Whether the group's core has ended. After a panic, openraft's metrics stay as they were.
     stopped: AtomicBool,
@@ -44,6 +46,7 @@ impl RaftCore {
             status: watch::Sender::new(GroupStatus { fenced, ..GroupStatus::default() }),
             heartbeat_at: Mutex::new(Instant::now()),
             is_background: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             raft,
             stopped: AtomicBool::new(false),
         }
@@ -56,6 +59,10 @@ impl RaftCore {
     /// Called when the group's core has ended by itself. The node must be restarted, because it cannot
     /// serve this group. A replica that led does not lead any more.
     pub(crate) fn report_stopped(&self) {
+        // Aborting a task does not stop a thread that is polling it, so the caller may have seen an orderly shutdown.
+        if self.is_closing.load(Ordering::Acquire) {
+            return;
+        }
         self.stopped.store(true, Ordering::Release);
         self.status.send_modify(|status| {
             status.leading = false;
