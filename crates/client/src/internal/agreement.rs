@@ -230,8 +230,11 @@ async fn ask_node<T: Send + 'static, Fut: Rpc<T>>(
     next: fn(&T) -> Option<ShardRef>,
 ) -> (NodeId, Vec<T>, Option<Incomplete>) {
     let mut pages = Vec::new();
+    if !node.connected {
+        return (node.id, pages, Some(Incomplete::Disconnected));
+    }
     let mut after = None;
-    while node.connected {
+    loop {
         let call = move |line| async move {
             match ask(line, after).await {
                 Err(status) if is_unknown_method(&status) => Ok(Response::new(None)),
@@ -250,7 +253,6 @@ async fn ask_node<T: Send + 'static, Fut: Rpc<T>>(
             return (node.id, pages, None);
         }
     }
-    (node.id, pages, Some(Incomplete::Disconnected))
 }
 
 /// Makes the replicas of a shard adopt one state, and returns the comparison that follows. For administrators.

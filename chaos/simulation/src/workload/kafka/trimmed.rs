@@ -1,4 +1,4 @@
-//! Kafka's producers on streams that an operator [trims](crate::workload::trims).
+//! Kafka's producers on streams that an operator [trims].
 //!
 //! Holds: no batch is trimmed while its producer may still retry it. Every acknowledged record that was made after the
 //! time of the last trim is read once, in order.

@@ -315,6 +315,6 @@ impl Replica {
         let groups = stream.into_iter().flat_map(|stream| stream.groups.values());
         let passed = groups.filter(|group| states.values().any(|(state, _)| may_have_passed(group, state)));
         let name = |group: &ConsumerGroup| [if group.is_kafka { Gap::KAFKA_PREFIX } else { "" }, &group.name].concat();
-        BTreeSet::from_iter(passed.map(|group| name(group))).into_iter().collect()
+        BTreeSet::from_iter(passed.map(name)).into_iter().collect()
     }
 }
