@@ -11,7 +11,7 @@
 mod cache;
 mod objects;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +73,23 @@ fn entry_facts(BatchFacts { index, arrived, record_count }: BatchFacts) -> Entry
 
 fn key_of(range: &ColdRange) -> ShardKey {
     (range.stream, range.shard)
+}
+
+/// The batches of two pages that begin at the same index, as far as both reach. An empty page has reached the end.
+fn merged(one: DataPage, other: DataPage, max_bytes: usize) -> DataPage {
+    let reach = |page: &DataPage| if page.entries.is_empty() { u64::MAX } else { page.next_index };
+    let (end, mut next_index, mut bytes) = (reach(&one).min(reach(&other)), one.next_index, 0);
+    let by_index = BTreeMap::from_iter(other.entries.into_iter().chain(one.entries).map(|it| (it.facts.index, it)));
+    let mut entries = Vec::new();
+    for (index, entry) in by_index {
+        bytes += entry.batch.len();
+        if index >= end || bytes > max_bytes && !entries.is_empty() {
+            break;
+        }
+        entries.push(entry);
+        next_index = index + 1;
+    }
+    DataPage { entries, next_index }
 }
 
 impl Cold {
@@ -155,16 +172,18 @@ impl Cold {
         result
     }
 
-    /// Interrupted uploads may have left further objects with the same batches, and one of them may be intact.
-    async fn read_any(&self, range: &ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
-        let mut first_error = None;
+    /// Interrupted uploads may have left further objects with the same indexes. One of them may be damaged, or lack the
+    /// batches that a replica of release 0.3.0 has wrongly rejected, so all of them are read.
+    async fn read_all(&self, range: &ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
+        let (mut pages, mut first_error) = (Vec::new(), None);
         for object in self.objects.containing(key_of(range), &range.indexes).await? {
             match self.read_object(range, &object, max_bytes).await {
                 Err(error @ ColdError::Damaged { .. }) => first_error = first_error.or(Some(error)),
-                page => return page,
+                page => pages.push(page?),
             }
         }
-        Err(first_error.expect("`containing` returns at least one object"))
+        let page = pages.into_iter().reduce(|one, other| merged(one, other, max_bytes));
+        page.ok_or_else(|| first_error.expect("`containing` returns at least one object"))
     }
 
     /// Waits for the first block only, and adds those that are there already.
@@ -234,7 +253,7 @@ impl Cold {
 #[tonic::async_trait]
 impl ColdRecords for Cold {
     async fn read(&self, range: ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
-        let page = self.watched(&range, self.read_any(&range, max_bytes)).await?;
+        let page = self.watched(&range, self.read_all(&range, max_bytes)).await?;
         let is_healed = |met: &mut Met| {
             met.object.shard == key_of(&range) && (range.indexes.start..page.next_index).contains(&met.index)
         };

@@ -137,8 +137,17 @@ fn range(indexes: std::ops::Range<u64>) -> ColdRange {
 impl Bench {
     /// Writes the batches after the even index `before`, up to and including `last`.
     async fn put(&self, before: u64, last: u64, record_bytes: usize) -> (TieredObject, Vec<bytes::Bytes>) {
+        self.put_batches(before, (before + 2..=last).step_by(2), record_bytes).await
+    }
+
+    async fn put_batches(
+        &self,
+        before: u64,
+        indexes: impl Iterator<Item = u64>,
+        record_bytes: usize,
+    ) -> (TieredObject, Vec<bytes::Bytes>) {
         let mut writer = TieredWriter::after(facts(before));
-        for BatchFacts { index, arrived, .. } in (before + 2..=last).step_by(2).map(facts) {
+        for BatchFacts { index, arrived, .. } in indexes.map(facts) {
             let mut builder = BatchBuilder::with_capacity(0);
             builder.push(&Record::new(index.to_string(), vec![7; record_bytes])).unwrap();
             writer.push(&StoredBatch { index, arrived, batch: builder.finish().unwrap().bytes().clone() }).unwrap();
@@ -262,5 +271,23 @@ async fn ten_years_of_objects_cost_one_listing_for_an_index_and_few_for_a_time()
         assert_eq!(found, Ok(made_up(number)));
         let (listings, names) = cost();
         assert!(listings <= 19 && names <= 19 * 64, "{listings} listings");
+    }
+}
+
+#[tokio::test]
+async fn an_object_that_lacks_batches_does_not_hide_those_of_an_overlapping_object() {
+    for (incomplete, max_bytes) in [(&[6_u64][..], 1), (&[6], 1 << 20), (&[2, 8, 12], 1), (&[4, 10], 1 << 20)] {
+        let bench = bench(8 << 20);
+        bench.put(0, 8, 10).await;
+        bench.put(8, 12, 10).await;
+        bench.put_batches(0, incomplete.iter().copied(), 10).await;
+        let (mut next, mut read) = (1, Vec::new());
+        while next < 13 {
+            let page = bench.cold.read(range(next..13), max_bytes).await.unwrap();
+            assert!(max_bytes > 1 || page.entries.len() == 1);
+            read.extend(page.entries.iter().map(|entry| entry.facts.index));
+            next = page.next_index;
+        }
+        assert_eq!(read, [2, 4, 6, 8, 10, 12], "next to an object with {incomplete:?}");
     }
 }
