@@ -120,7 +120,8 @@ fn disputed(replica: &ReplicaFindings, shard: ShardId) -> Option<(String, String
     );
     let remedy = format!(
         "Do not replace a disk, because the minority may be right. Run `thalweg admin replicas reconcile {} {} --trust \
-         NODE`, which keeps the records in the logs of all replicas, and the reader positions, queues and lease tables of NODE",
+         NODE`, which keeps the records of all replicas, and the reader positions, queues and lease tables of NODE. If the \
+         stream is tiered, follow the runbook ThalwegReplicasDisagree instead, because records could be lost",
         replica.stream_name, shard.0
     );
     Some((text, remedy))
