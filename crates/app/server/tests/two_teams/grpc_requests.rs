@@ -23,8 +23,10 @@ const REFERENCES: [&str; 9] = [
     "not_started",
 ];
 /// Methods that list what all streams have if their request is empty.
-const LISTS: [&str; 6] =
-    ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
+const LISTS: [&str; 7] =
+    ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions", "CompareReplicas"];
+/// Lists that the names in a request only narrow.
+const NARROWED: [&str; 2] = ["ListReaders", "CompareReplicas"];
 /// Methods that any team may call, and that take no name.
 const NAMELESS: [&str; 9] = [
     "AssumeRole",
@@ -53,9 +55,8 @@ pub(super) fn attempts(a: &Names, b: &Names) -> Vec<Attempt> {
         for method in fields(service, 2) {
             let (name, leaves) = (text(method, 1), leaves(&messages, text(method, 2), &[]));
             let mut add = |member: &str, message, expected| {
-                // Its names only narrow the list.
-                let expected =
-                    if name == "ListReaders" && expected == Expected::Denied { Expected::NoEntries } else { expected };
+                let is_narrowed = NARROWED.contains(&name) && expected == Expected::Denied;
+                let expected = if is_narrowed { Expected::NoEntries } else { expected };
                 let (operation, member) = (format!("{}/{name}", text(service, 1)), member.to_owned());
                 attempts.push(Attempt { operation, member, message: Message::Grpc(message), expected });
             };
