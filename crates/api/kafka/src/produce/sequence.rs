@@ -24,6 +24,8 @@ pub(super) const WINDOW_BATCHES: usize = 16;
 const CLOCK_SKEW_MS: u64 = 3_600_000;
 /// Apache Kafka recognises retries for so long. A closed shard remembers its producers for longer.
 const RETRIES_WITHIN_MS: u64 = 24 * 3_600_000;
+/// The parts of a batch arrive at different moments, and by different clocks. So a trim can delete only some of them.
+const PARTS_APART_MS: u64 = 60_000;
 
 /// A shard that closed earlier is not asked about a batch with this timestamp. Only a late retry has to ask many shards.
 pub(super) fn first_attempt_since(batch_time_ms: i64, now: UnixMillis) -> UnixMillis {
@@ -190,7 +192,8 @@ pub(super) fn judge(first: i32, count: u32, known: Option<Known>, windows: &Wind
     let forgotten =
         windows.shards.iter().map(|(.., window)| window.forgotten_until_ms).fold(windows.unasked_until.0, u64::max);
     let follows = first == last.end && records == last.count;
-    let may_follow = first >= last.end && forgotten >= newest.arrived_ms && !has_overtaken;
+    let may_be_forgotten = forgotten > 0 && forgotten.saturating_add(PARTS_APART_MS) >= newest.arrived_ms;
+    let may_follow = first >= last.end && may_be_forgotten && !has_overtaken;
     if !start.written.is_empty() || follows || may_follow { Ok(start) } else { out_of_order() }
 }
 
@@ -252,6 +255,14 @@ mod tests {
             assert_eq!(holders(15, failed, &forgetful), None);
             assert_eq!(holders(10, Some(Known::after_failure(failed, Numbered::at(15, 5))), &forgetful), Some(vec![]));
         }
+    }
+
+    #[test]
+    fn a_batch_may_follow_one_of_which_a_trim_has_deleted_the_earlier_part() {
+        let mut half = windows(&[&[(0, 5, 2)], &[]], 99);
+        assert_eq!(holders(5, None, &half), Some(vec![]));
+        half.shards[0].2.batches[0].arrived_ms += PARTS_APART_MS;
+        assert_eq!(holders(5, None, &half), None, "no part can be that much older");
     }
 
     #[test]
