@@ -51,8 +51,8 @@ pub(crate) struct ListArgs {
 /// Arguments of `thalweg admin replicas reconcile`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-All replicas of the shard must be running, except those of dead or removed nodes. Writes to the shard wait for at \
-most three seconds. The command waits for ten minutes, or for --timeout, and can be repeated.")]
+All replicas of the shard must be running, except on nodes that are removed, or dead and drained. Writes to the shard \
+wait for up to three seconds, or up to 30 if its state is large. The command waits for ten minutes, or for --timeout, and can be repeated.")]
 pub(crate) struct ReconcileArgs {
     /// The stream
     stream: StreamArg,
