@@ -24,12 +24,15 @@ OUT ?= dist
 SQL_PACKAGES := -p thalweg-sql -p thalweg-sql-cli
 WITHOUT_SQL := --workspace --exclude thalweg-sql --exclude thalweg-sql-cli
 BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PROFILE))
+# The optimised build for tests. Any other set of packages would get other features, and compile the dependencies again.
+BUILD_SIMULATE := $(CARGO) build $(LOCKED) --profile simulation -p thalweg -p thalweg-simulation
+IS_OPTIMISED := $(filter simulation,$(PROFILE))
 # The suites build and test the program of PROFILE, unless THALWEG_BIN names one that is built already.
 TESTED := $(or $(THALWEG_BIN),$(BIN)/thalweg)
-BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
+BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(if $(IS_OPTIMISED),$(BUILD_SIMULATE),$(BUILD) -p thalweg))
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
+.PHONY: help help-all dev test test-all test-sql check-sql unsteady soak simulate simulate-known build-optimised simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
@@ -66,17 +69,21 @@ dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; S
 test-log: ## test the crates of the log and the Rust client, without building the node (JOBS="raft shard:lib")
 	@$(TESTS) test --suites log $(if $(JOBS),--jobs $(JOBS))
 
-test: ## test the log, then every API of the node (SUITES="go sql" or JOBS=system:log select; ARGS go to `cargo test`)
+test: ## test the log, then every API of the node (SUITES="go sql" or JOBS=system::backup select; ARGS go to `cargo test`)
 ifeq ($(ARGS),)
-	@$(TESTS) test $(if $(SUITES),--suites $(SUITES)) $(if $(JOBS),--jobs $(JOBS))
+	@$(TESTS) test $(if $(IS_OPTIMISED),--optimised) $(if $(SUITES),--suites $(SUITES)) $(if $(JOBS),--jobs $(JOBS))
 else ifneq ($(SUITES)$(JOBS),)
 	$(error ARGS cannot be combined with SUITES or JOBS; for one test, use `.ci/cargo test -p PACKAGE NAME`)
 else
 	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(if $(filter -p --package,$(ARGS)),,$(WITHOUT_SQL)) $(ARGS)
 endif
 
-test-all: ## run `make test` and every suite; a skip or a retry is a failure (RESUME=1 AT_ONCE=3 SUITES="kafka sql")
+test-all: ## run `make test` and every suite; a skip or a retry is a failure (RESUME=1 SUITES="kafka sql")
 	@$(TESTS) all $(if $(filter-out 0,$(RESUME)),--resume) $(if $(SUITES),--suites $(SUITES))
+
+# The test runner calls this.
+build-optimised:
+	$(BUILD_SIMULATE)
 
 test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
 	$(CARGO) build $(LOCKED) -p thalweg
@@ -107,10 +114,10 @@ test-encryption: ## test encryption at rest, with key files and with moto as AWS
 	$(BUILD_TESTED)
 	tests/encryption/run $(TESTED) -m 'not old_release' $(ARGS)
 
-# The suite `upgrades` runs these four.
-releases:
+releases: ## provide the program of each release for the upgrade tests (THALWEG_RELEASES=FOLDER has them; otherwise from Git)
 	tests/system/upgrades --build
 
+# The suite `upgrades` runs these three.
 test-old-backups: releases
 	$(BUILD_TESTED)
 	tests/encryption/run $(TESTED) -m old_release $(ARGS)
@@ -180,23 +187,21 @@ chaos: ## real servers under load and faults, judged and drawn (MINUTES=20 SCENA
 # One process a seed, one a core.
 SIMULATE := $(CARGO_TARGET_DIR)/simulation/thalweg-simulate
 SWEEP := $(SIMULATE) sweep --regressions chaos/simulation/seeds.txt
-BUILD_SIMULATE := $(CARGO) build $(LOCKED) --profile simulation -p thalweg-simulation
 HOURS ?=
 SEEDS ?=
-# Built in one command with the simulator, the program gets the same features of tokio, and so reuses every crate.
 drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30 PROFILE=simulation)
-	$(BUILD_TESTED) $(if $(filter simulation,$(PROFILE)),-p thalweg-simulation --no-default-features)
+	$(BUILD_TESTED)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
 	@THALWEG_BIN="$(TESTED)" \
 		$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
 
-progress: ## check that every API keeps working while one node is half broken (use PROFILE=release or THALWEG_BIN=...)
+progress: ## check that every API keeps working while one node is half broken (use PROFILE=simulation or THALWEG_BIN=...)
 	$(BUILD_TESTED)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
 	@THALWEG_BIN="$(TESTED)" $(CARGO_TARGET_DIR)/debug/thalweg-chaos progress $(ARGS)
 
 full-disks: CASES = one-singles-trim all-singles-trim one-batches-trim all-batches-trim one-batches-delete all-batches-delete
-full-disks: ## fill disks with records, and recover as the errors advise (use PROFILE=release or THALWEG_BIN=...)
+full-disks: ## fill disks with records, and recover as the errors advise (use PROFILE=simulation or THALWEG_BIN=...)
 	$(BUILD_TESTED)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
 	@failed=0; $(foreach case,$(CASES),THALWEG_BIN="$(TESTED)" \
@@ -228,34 +233,11 @@ simulate-short:
 	printf -- '--seed %s --seconds 30\n' $(SHORT_SEEDS) \
 		| $(CARGO_TARGET_DIR)/debug/thalweg-simulate sweep --seeds 0 --regressions /dev/stdin
 
-# Each commit tries other seeds, and the same ones again. `thalweg-simulate sweep --help` says what the ranges have.
-NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
-# The test runner reads this line, and runs each range as a separate job, in this order. The Kafka ranges are first.
-NEW_SEED_RANGES := 4500000 12000000 13000000 14000000 15000000 16000000 17000000 7000000 8000000 9000000 10000000 11000000
-NEW_SEED_TARGETS := $(addprefix simulate-new-,$(NEW_SEED_RANGES))
-.PHONY: $(NEW_SEED_TARGETS)
-simulate-new:
-	@$(MAKE) --no-print-directory --keep-going $(NEW_SEED_TARGETS)
-
-RANGE_SEEDS = --seeds 20 --twice 1
-RANGE_OFFSET = $(NEW_SEED)
-RANGE_OPTIONS =
-simulate-new-7000000 simulate-new-8000000: RANGE_SEEDS = --seeds 100 --twice 3
-simulate-new-4500000: RANGE_OFFSET = $(NEW_SEED) / 2
-simulate-new-4500000 simulate-new-12000000 simulate-new-13000000 simulate-new-14000000: RANGE_OPTIONS = -- --seconds 70
-simulate-new-16000000 simulate-new-17000000: RANGE_OPTIONS = -- --seconds 70
-# 26 consecutive seeds cover each fault with three nodes and with five.
-simulate-new-15000000: RANGE_SEEDS = --seeds 26 --twice 1
-simulate-new-15000000: RANGE_OPTIONS = -- --seconds 70
-$(NEW_SEED_TARGETS): simulate-new-%:
-	$(BUILD_SIMULATE)
-	$(SIMULATE) sweep $(RANGE_SEEDS) --from $$(($* + $(RANGE_OFFSET))) $(RANGE_OPTIONS)
-
 simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
 	$(BUILD_SIMULATE)
 	@$(SIMULATE) $(ARGS)
 
-verify: fmt-check links manual-sizes scripts layering planted-places clippy docs ## check format, links, layering, places of planted defects, lints and docs; changes nothing
+verify: fmt-check links manual-sizes scripts layering planted-places clippy ## check format, links, layering, places of planted defects and lints; changes nothing
 
 # --locked here always: a check writes nothing, Cargo.lock neither.
 fmt-check:
@@ -283,7 +265,7 @@ clippy:
 
 # Private items are documented too: module docs point at them. With `--examples`, dependencies have the features with
 # which clippy has checked them.
-docs:
+docs: ## build the API documentation, and fail on a warning
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked $(WITHOUT_SQL) --no-deps --document-private-items \
 		--lib --examples $$($(CARGO) metadata --locked --no-deps --format-version 1 | .ci/programs)
 

@@ -3,9 +3,14 @@
 import re
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from pathlib import Path
 
 REASON_LINES_MAX = 15
 REASON_CHARS_MAX = 400
+FILE_NAME_CHARS_MAX = 200
+# A job that takes longer hangs. The first limit is for `make test`, and the second for the other suites.
+TEST_SECONDS_MAX = 600
+SUITE_SECONDS_MAX = 3600
 # An ignored Rust test is not a skip if its reason ends like this: the suite `upgrades` runs it, or it is a benchmark.
 IGNORED_ON_PURPOSE = ("tests/system/upgrades runs it", "prints a figure")
 
@@ -27,8 +32,16 @@ class Interruption(Enum):
 
 
 @dataclass(frozen=True)
+class Cost:
+    """The real time of a job, and the CPU time of all its processes."""
+
+    seconds: float
+    cpu_seconds: float
+
+
+@dataclass(frozen=True)
 class Job:
-    """One process: a test program or a command."""
+    """One process: a test, a test program or a command."""
 
     name: str
     command: tuple[str, ...]
@@ -37,15 +50,34 @@ class Job:
     folder: str = "."
     environment: dict[str, str] = field(default_factory=dict)
     alone: bool = False
-    # A background job runs at a low priority beside the foreground jobs, even beside one that runs alone.
-    # Only one background job runs at a time.
-    background: bool = False
     repeat: Repeat = Repeat.WHOLE
     suite: str = ""
+    # The job is one of many with its name, and `tests` contains its only test.
+    is_one_test: bool = False
+    seconds_max: float = SUITE_SECONDS_MAX
+    # How many cores it is expected to keep busy.
+    cores: float = 1.0
+    # The files outside the checkout that it runs. These and the next two fields determine its fingerprint.
+    programs: tuple[str, ...] = ()
+    # It may read or compile any file of the checkout, including Rust code.
+    reads_sources: bool = True
+    # The folder from which pytest collects its tests.
+    python_folder: str = ""
+    # The folder below Cargo's target folder into which it writes the logs of its nodes, if it has one.
+    results: str = ""
+
+    @property
+    def group(self) -> str:
+        """The title without the test."""
+        return f"{self.suite}/{self.name}" if self.suite not in ("", self.name) else self.name
 
     @property
     def title(self) -> str:
-        return f"{self.suite}/{self.name}" if self.suite not in ("", self.name) else self.name
+        return f"{self.group}: {self.tests[0]}" if self.is_one_test else self.group
+
+    @property
+    def file_name(self) -> str:
+        return re.sub(r"\W+", "-", self.title)[:FILE_NAME_CHARS_MAX]
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -62,6 +94,8 @@ class Outcome:
     seconds: float = 0.0
     cpu_seconds: float = 0.0
     interruption: Interruption | None = None
+    # The job's temporary folder.
+    scratch: Path | None = None
 
     @property
     def passed(self) -> bool:
@@ -101,16 +135,16 @@ def repetition(outcome: Outcome) -> Job | None:
 
 
 def what_failed(outcome: Outcome) -> list[str]:
-    title = outcome.job.title
+    job = outcome.job
     ending = (
         f"stopped because {outcome.interruption.value}" if outcome.interruption else f"exit code {outcome.exit_code}"
     )
-    return [f"{title}: {test}" for test in failed_tests(outcome)] or [f"{title}: {ending}"]
+    return [f"{job.group}: {test}" for test in failed_tests(outcome)] or [f"{job.title}: {ending}"]
 
 
 def remarks(outcome: Outcome, kind: str) -> list[str]:
     """What tests have said on lines that begin with `kind`: "repeated" or "not tested"."""
-    return [f"{outcome.job.title}: {text}" for text in re.findall(rf"^{kind}: (.*)", outcome.output, re.MULTILINE)]
+    return [f"{outcome.job.group}: {text}" for text in re.findall(rf"^{kind}: (.*)", outcome.output, re.MULTILINE)]
 
 
 def skips(outcome: Outcome) -> list[str]:
@@ -123,16 +157,25 @@ def skips(outcome: Outcome) -> list[str]:
     # Without `-rs`, pytest only counts its skips.
     python = found(r"^SKIPPED (.*)") or found(r"^(?:=+ )?(?:\d+ \w+, )*(\d+ skipped)\b.* in [\d.]+s")
     node = found(r"^\S (skipped [1-9]\d*)$")
-    return remarks(outcome, "not tested") + [f"{outcome.job.title}: {text}" for text in (*rust, *python, *node)]
+    return remarks(outcome, "not tested") + [f"{outcome.job.group}: {text}" for text in (*rust, *python, *node)]
 
 
 def flaky_tests(first: Outcome, last: Outcome) -> list[str]:
-    """The tests of a job that needed a retry, by the runner or of their own, as the list of flaky tests names them."""
-    title = first.job.title
-    tests = re.findall(r"^repeated: (.*?): ", f"{first.output}\n{last.output}", re.MULTILINE)
+    """The tests of a job that needed a retry, by the runner or of their own, as the list of flaky tests names them.
+
+    If the output does not say which test has failed, the result contains the job's title, which the list rejects.
+    """
+    job = first.job
+    repeated = re.findall(r"^repeated: (.*?): ", f"{first.output}\n{last.output}", re.MULTILINE)
+    tests = [f"{job.group}: {test}" for test in repeated]
     if first.failed and last.passed:
-        tests += failed_tests(first) or ["*"]
-    return [f"{title}: {test}" for test in dict.fromkeys(tests)]
+        tests += [f"{job.group}: {test}" for test in failed_tests(first)] or [job.title]
+    return list(dict.fromkeys(tests))
+
+
+def names_one_test(entry: str) -> bool:
+    """Whether this is a valid line of the list of flaky tests."""
+    return re.fullmatch(r"[^\s*?]+: [^\s*?]+", entry) is not None
 
 
 def passed_count(outcome: Outcome) -> int:

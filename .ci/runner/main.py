@@ -10,23 +10,55 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import cargo
 import conda
+import evidence
+import inputs
 import plan
 import pool
 import report
-from jobs import Job, Outcome, flaky_tests, passed_count, remarks, repetition, skips, what_failed
-from memory import Memory, subject_hash
-from suites import LOG, MAKE_TEST, NODE, SUITES, Suite
+from jobs import (
+    TEST_SECONDS_MAX,
+    Cost,
+    Interruption,
+    Job,
+    Outcome,
+    Repeat,
+    flaky_tests,
+    passed_count,
+    remarks,
+    repetition,
+    skips,
+    what_failed,
+)
+from memory import Memory, Result
+from suites import (
+    GATE,
+    LOG,
+    MAKE_TEST,
+    NODE,
+    READ_NO_SOURCES,
+    RESULTS,
+    SIMULATION,
+    SUITES,
+    UPGRADES,
+    Build,
+    Suite,
+    make,
+)
+from workspace import NODE_PACKAGE
 
-# If more tests fail, something is broken, and repeating them would only take time.
+# If more tests fail, something is broken. Repeating them would only take time, and their data would displace the first.
 REPEATED_MAX = 8
-# The gate must end within 90 minutes. Each suite has its own limits, and retries stop at this minute.
-GATE_RETRIES_MINUTES = 88
+# The gate must end within 90 minutes, so it stops its last stage at this minute. It never stops another stage.
+GATE_MINUTES = 84
+# A gate that has spent longer than this on `make verify` and on builds is cold, and passes without its last stage.
+COLD_BUILD_MINUTES = 15
+OPTIMISED_BUILD = replace(make("build-optimised"), seconds_max=math.inf)
 BY_NAME = {suite.name: suite for suite in (*MAKE_TEST, *SUITES)}
 
 
@@ -34,14 +66,60 @@ BY_NAME = {suite.name: suite for suite in (*MAKE_TEST, *SUITES)}
 class Options:
     """How a run differs from `make test`."""
 
-    at_once: int = pool.AT_ONCE
-    # The Unix time from which the limits of the gate count. Other runs have no limits.
-    gate_began: float = math.inf
-    # In `make test-all`, a retry or a skip is a failure, and the run can be resumed.
+    at_once: int = pool.AT_ONCE_MAX
+    # The Unix time at which the gate began, if this run is the gate.
+    gate_began: float | None = None
+    # In `make test-all`, a retry or a skip is a failure, and the results are recorded.
     is_test_all: bool = False
     resume: bool = False
-    # The names of the jobs or programs to run; all if there are none.
+    # The suites that can use either build use the optimised one.
+    optimised: bool = False
+    # A program that takes the place of the optimised node.
+    node: str = ""
+    # The jobs, programs or tests to run; all if there are none.
     only: tuple[str, ...] = ()
+
+    def is_optimised(self, suite: Suite) -> bool:
+        return suite.build is Build.OPTIMISED or (suite.build is Build.EITHER and (self.optimised or bool(self.node)))
+
+
+class Progress:
+    """The results of `make test-all`. A resumed run reuses a result only if the job's fingerprint is the same."""
+
+    def __init__(self, memory: Memory, sources: inputs.Inputs) -> None:
+        self.memory = memory
+        self.sources = sources
+        self.results = memory.results()
+        # The jobs of this run, each with its fingerprint before it started.
+        self.fingerprints: dict[str, str] = {}
+        self.reused_count = 0
+        self.changed: list[str] = []
+
+    def result(self, title: str) -> Result:
+        unknown = Result(self.fingerprints[title], passed=False, has_failed=False)
+        recorded = self.results.get(title, unknown)
+        return recorded if recorded.fingerprint == unknown.fingerprint else unknown
+
+    def remaining(self, jobs: Sequence[Job]) -> list[Job]:
+        self.fingerprints |= {job.title: self.sources.fingerprint(job) for job in jobs}
+        remaining = [job for job in jobs if not self.result(job.title).passed]
+        self.reused_count += len(jobs) - len(remaining)
+        return remaining
+
+    def note(self, outcome: Outcome) -> None:
+        """Records the first attempt of a job."""
+        title = outcome.job.title
+        before = self.result(title)
+        if self.sources.fingerprint(outcome.job) != before.fingerprint:
+            self.changed.append(title)
+            return
+        has_failed = needs_explaining(outcome)
+        passed = not has_failed and not skips(outcome)
+        self.results[title] = Result(before.fingerprint, passed, has_failed or before.has_failed)
+        self.memory.note_result(title, self.results[title])
+
+    def passed_only_when_resumed(self) -> list[str]:
+        return [title for title in self.fingerprints if self.result(title).passed and self.result(title).has_failed]
 
 
 class Run:
@@ -51,54 +129,105 @@ class Run:
         self.options = options
         self.memory = Memory(cache)
         self.logs = cache / "logs"
-        # Before anything runs: a file that changes meanwhile has not been tested.
-        self.hashes = {suite.name: subject_hash(Path(), subject_of(suite)) for suite in BY_NAME.values()}
-        self.commit = current_commit() if options.is_test_all else ""
-        # The jobs that have not passed in this run so far.
-        self.pending: list[Job] = []
-        self.out_of_time: set[str] = set()
-        self.finished: set[str] = set()
+        self.failures = cache / "failures"
+        self.progress = None
+        if options.is_test_all:
+            self.progress = Progress(self.memory, inputs.Inputs(inputs.checkout_files(), os.environ))
+        # The gate has run `make verify` by now, which is mostly compilation.
+        self.build_seconds = time.time() - options.gate_began if options.gate_began else 0.0
+        self.unfinished: list[Suite] = []
+        self.kept: list[str] = []
         self.first: list[Outcome] = []
         self.again: list[Outcome] = []
 
     def test(self, suites: Sequence[Suite]) -> bool:
         """Returns whether the run has passed."""
-        earlier = self.begin()
+        if not self.options.resume:
+            shutil.rmtree(self.logs, ignore_errors=True)
         stages = []
         for stage in plan.stages(suites):
-            if in_time := [suite for suite in stage if self.may_start(suite)]:
-                stages.append(self.test_stage(in_time, earlier))
-                print(f"<== {stages[-1]}")
-            if self.failed() and math.isfinite(self.options.gate_began):
+            stages.append(self.test_stage(stage))
+            print(f"<== {stages[-1]}")
+            if self.failed() and self.options.gate_began:
                 break
-        if earlier:
-            print(f"{len(earlier)} jobs were not run again. They passed at {', '.join(sorted(set(earlier.values())))}.")
         return self.conclude(stages)
 
-    def test_stage(self, suites: Sequence[Suite], earlier: Collection[str]) -> report.Stage:
+    def test_stage(self, suites: Sequence[Suite]) -> report.Stage:
         names = [suite.name for suite in suites]
         print("==>", *names)
+        deadline = math.inf
+        if self.options.gate_began and GATE[-1] in suites:
+            deadline = self.options.gate_began + GATE_MINUTES * 60
         began = time.monotonic()
-        self.pending = plan.in_order(build_jobs(suites, self.options.only), self.memory.seconds())
+        is_built = self.build_optimised(suites, deadline)
+        jobs = plan.schedule(build_jobs(suites, self.options), self.memory.costs()) if is_built else []
+        if self.progress:
+            jobs = self.progress.remaining(jobs)
+        install(sorted({tool for job in jobs for tool in BY_NAME[job.suite].tools}))
         built = time.monotonic()
-        jobs = [job for job in self.pending if job.title not in earlier]
-        deadline = self.gate_minute(min(suite.stop_at_minutes for suite in suites))
-        first = self.attempt(self.in_turn(jobs, suites), deadline)
+        self.build_seconds += built - began
+        first = self.attempt(jobs, deadline)
         again = self.repeat([outcome for outcome in first if outcome.failed])
         self.first += first
         self.again += again
-        self.finished |= set(names) - {job.suite for job in self.pending if job.title not in earlier}
+        verdict = "ok"
+        if not is_built or any(outcome.interruption is Interruption.DEADLINE for outcome in first):
+            self.unfinished += suites
+            verdict = "NOT FINISHED"
         if any(outcome.job.suite in names for outcome in self.failed()):
             verdict = "FAILED"
-        else:
-            verdict = "ok" if self.out_of_time.isdisjoint(names) else "NOT FINISHED"
         return report.Stage(
             name=names[0] if len(names) == 1 else f"{len(names)} suites",
             verdict=verdict,
             passed_count=sum(map(passed_count, (*first, *again))),
             build_seconds=built - began,
             run_seconds=time.monotonic() - built,
+            cpu_seconds=sum(outcome.cpu_seconds for outcome in (*first, *again)),
         )
+
+    def build_optimised(self, suites: Sequence[Suite], deadline: float) -> bool:
+        """Builds only if a suite needs it. Returns false if the deadline stops the build, and raises if it fails."""
+        needs_node = not self.options.node and any(map(self.options.is_optimised, suites))
+        if SIMULATION not in suites and not needs_node:
+            return True
+        print(f"making the optimised build; its output is in {self.logs / OPTIMISED_BUILD.file_name}.log")
+        [outcome] = pool.run([OPTIMISED_BUILD], self.logs, deadline=deadline)
+        if outcome.failed:
+            print(outcome.output)
+            raise subprocess.CalledProcessError(outcome.exit_code, ("make", OPTIMISED_BUILD.name))
+        return outcome.passed
+
+    def attempt(self, jobs: Iterable[Job], deadline: float) -> list[Outcome]:
+        """Runs each job once, and stores each result immediately, so that an interruption loses none."""
+        outcomes = []
+        with contextlib.closing(pool.run(jobs, self.logs, self.options.at_once, deadline)) as ending:
+            for outcome in ending:
+                print(report.ended(outcome))
+                outcomes.append(outcome)
+                if self.progress:
+                    self.progress.note(outcome)
+                if outcome.passed:
+                    self.memory.note_cost(outcome.job.title, Cost(outcome.seconds, outcome.cpu_seconds))
+                self.keep_evidence(outcome)
+        return outcomes
+
+    def keep_evidence(self, outcome: Outcome) -> None:
+        if needs_explaining(outcome) and len(self.kept) < REPEATED_MAX:
+            self.kept.append(str(evidence.keep(outcome, cargo.target_folder(), self.failures)))
+            print(f"Its logs and data are kept in {self.kept[-1]}")
+
+    def repeat(self, failures: Sequence[Outcome]) -> list[Outcome]:
+        """Returns the outcomes of the retries."""
+        if sum(len(what_failed(outcome)) for outcome in failures) > REPEATED_MAX:
+            return []
+        again = []
+        for failure in failures:
+            if job := repetition(failure):
+                print("once more, alone:", ", ".join(what_failed(failure)))
+                [outcome] = pool.run([job], self.logs / "repeated")
+                print(report.ended(outcome))
+                again.append(outcome)
+        return again
 
     def last_attempt(self, first: Outcome) -> Outcome:
         return next((one for one in self.again if one.job.title == first.job.title), first)
@@ -114,108 +243,53 @@ class Run:
             *report.section("Stages:", list(map(str, stages))),
             *report.summary(self.first, self.again, self.failed()),
             *report.flakes(flaky, known_flaky()),
-            f"The output of each program is in {self.logs}",
+            *report.section("The logs and data of the first failures:", self.kept),
+            f"The output of each job is in {self.logs}",
             sep="\n",
         )
-        print_suites("NOT FINISHED for lack of time:", named(sorted(self.out_of_time)))
-        ran = {name for one in self.first for name in (one.job.name, plan.program_of(one.job.name))}
-        if unknown := set(self.options.only) - ran:
-            print(f"FAILED: these suites have no job called {', '.join(sorted(unknown))}. Name its suite in SUITES.")
+        passed = not self.failed()
+        if unknown := [
+            name for name in self.options.only if not any(plan.is_selected(one.job, name) for one in self.first)
+        ]:
+            print(f"FAILED: these suites have no job called {', '.join(unknown)}. Name its suite in SUITES.")
+            passed = False
+        if self.unfinished:
+            passed &= self.excuse_unfinished()
+        if self.progress:
+            passed &= self.judge_test_all(self.progress, flaky)
+        return passed
+
+    def excuse_unfinished(self) -> bool:
+        """Says that the gate has stopped its last stage, and returns whether that is allowed."""
+        print_suites(f"NOT FINISHED: the gate has stopped its last stage at minute {GATE_MINUTES}:", self.unfinished)
+        spent = f"it has spent {self.build_seconds / 60:.0f} minutes on builds"
+        if self.build_seconds <= COLD_BUILD_MINUTES * 60:
+            print(f"FAILED: only a cold gate may do that. This one is warm, since {spent}.")
             return False
-        if self.options.is_test_all and (flaky or any(map(skips, (*self.first, *self.again)))):
+        print(f"This gate is cold, since {spent}, so it can pass without that stage. Run `make simulate-known`.")
+        return True
+
+    def judge_test_all(self, progress: Progress, flaky: Sequence[str]) -> bool:
+        if progress.reused_count:
+            print(f"{progress.reused_count} jobs were not run again, because they have passed with the same inputs.")
+        for line in (
+            *report.section("FLAKY: these jobs had failed with the same inputs:", progress.passed_only_when_resumed()),
+            *report.section("FAILED: a program or a file has changed while these jobs ran:", progress.changed),
+        ):
+            print(line)
+        if flaky or any(map(skips, (*self.first, *self.again))):
             print("FAILED: `make test-all` accepts no retry and no skip.")
             return False
-        return not self.failed()
+        return not progress.changed
 
-    def begin(self) -> dict[str, str]:
-        """Discards the previous run unless this one resumes it. Returns the progress to resume from."""
-        if not self.options.resume:
-            shutil.rmtree(self.logs, ignore_errors=True)
-            if self.options.is_test_all:
-                self.memory.forget_progress()
-        (self.logs / "repeated").mkdir(parents=True, exist_ok=True)
-        return self.memory.progress() if self.options.resume else {}
 
-    def gate_minute(self, minutes: float) -> float:
-        return self.options.gate_began + minutes * 60
-
-    def may_start(self, suite: Suite) -> bool:
-        if time.time() > self.gate_minute(suite.start_within_minutes):
-            self.out_of_time.add(suite.name)
-        return suite.name not in self.out_of_time
-
-    def in_turn(self, jobs: Sequence[Job], suites: Sequence[Suite]) -> Iterator[Job]:
-        """The pool asks for a job when it can start one, so the time is checked when a suite would begin."""
-        for suite in suites:
-            if any(job.suite == suite.name for job in jobs) and self.may_start(suite):
-                install(suite.tools)
-                yield from (job for job in jobs if job.suite == suite.name)
-
-    def attempt(self, jobs: Iterable[Job], deadline: float) -> list[Outcome]:
-        """Runs each job once, and stores each result immediately, so that an interruption loses none."""
-        outcomes = []
-        with contextlib.closing(pool.run(jobs, self.logs, self.options.at_once, deadline)) as ending:
-            for outcome in ending:
-                print(report.ended(outcome))
-                outcomes.append(outcome)
-                if outcome.passed:
-                    self.memory.note_seconds(outcome.job.title, outcome.seconds)
-                    self.note_pass(outcome, outcome)
-                elif outcome.failed:
-                    self.memory.note_failure(outcome.job.suite)
-                else:
-                    self.out_of_time.add(outcome.job.suite)
-        return outcomes
-
-    def repeat(self, failures: Sequence[Outcome]) -> list[Outcome]:
-        """Returns the outcomes of the retries."""
-        if sum(len(what_failed(outcome)) for outcome in failures) > REPEATED_MAX:
-            return []
-        again = []
-        for failure in failures:
-            if job := repetition(failure):
-                print("once more, alone:", ", ".join(what_failed(failure)))
-                [outcome] = pool.run([job], self.logs / "repeated", deadline=self.gate_minute(GATE_RETRIES_MINUTES))
-                print(report.ended(outcome))
-                again.append(outcome)
-                if outcome.passed:
-                    self.note_pass(failure, outcome)
-        return again
-
-    def note_pass(self, first: Outcome, last: Outcome) -> None:
-        """Notes that a job has passed in its last attempt. A suite has passed once all its jobs have, in this run."""
-        job = first.job
-        # With CI set, a missing tool fails. What tests leave out even then must not keep a suite due for ever.
-        has_skips = skips(first) or skips(last)
-        if has_skips and not os.environ.get("CI"):
-            return
-        if self.options.is_test_all:
-            if has_skips or flaky_tests(first, last):
-                return
-            self.memory.note_progress(job.title, self.commit)
-        self.pending.remove(job)
-        if not self.options.only and all(other.suite != job.suite for other in self.pending):
-            self.memory.note_pass(job.suite, plan.Pass(self.hashes[job.suite], time.time()))
-
-    def due(self) -> dict[str, str]:
-        return plan.due(SUITES, self.hashes, self.memory.passes())
+def needs_explaining(outcome: Outcome) -> bool:
+    """Whether the job has failed, or one of its tests has made a second attempt by itself."""
+    return outcome.failed or bool(remarks(outcome, "repeated"))
 
 
 def named(names: Iterable[str]) -> list[Suite]:
     return [BY_NAME[name] for name in dict.fromkeys(names)]
-
-
-def subject_of(suite: Suite) -> list[str]:
-    return [*suite.subject, *cargo.workspace().sources(suite.subject_packages)]
-
-
-def property_seed(is_test_all: bool) -> str:
-    """One seed for the whole run, so that a retry tries the same cases."""
-    return os.environ.get("PROPTEST_RNG_SEED") or (str(random.getrandbits(63)) if is_test_all else cargo.fixed_seed())
-
-
-def current_commit() -> str:
-    return subprocess.getoutput("git describe --always --dirty 2> /dev/null") or "an unknown commit"
 
 
 def known_flaky() -> set[str]:
@@ -228,16 +302,54 @@ def install(tools: Sequence[str]) -> None:
         subprocess.run((".ci/setup", "--with", *tools), check=True)
 
 
-def build_jobs(suites: Sequence[Suite], only: Sequence[str]) -> list[Job]:
-    """Builds the programs that these suites run, and returns their jobs."""
+def build_jobs(suites: Sequence[Suite], options: Options) -> list[Job]:
+    """Builds all that these suites run except the optimised build, and returns their jobs."""
     workspace = cargo.workspace()
+    only = options.only
     programs = list(dict.fromkeys(program for suite in suites for program in plan.programs_of(suite, workspace)))
     programs = [program for program in programs if not only or program.name in map(plan.program_of, only)]
     jobs = [replace(command, suite=suite.name) for suite in suites for command in suite.commands]
     for program, job in zip(programs, cargo.build(programs), strict=True):
-        jobs += divided(replace(job, suite=LOG.name if workspace.is_of_log(program) else NODE.name))
+        suite = LOG if workspace.is_of_log(program) else NODE
+        jobs += divided(replace(job, suite=suite.name, results=RESULTS.get(job.name, "")))
     jobs = [job for job in jobs if BY_NAME[job.suite] in suites]
-    return [job for job in jobs if not only or job.name in only or plan.program_of(job.name) in only]
+    jobs = [job for job in jobs if not only or any(plan.is_selected(job, name) for name in only)]
+    starts_node = {program.name for program in programs if workspace.needs_node([program])}
+
+    def packages_of(job: Job) -> list[str]:
+        suite = BY_NAME[job.suite]
+        needs_node = plan.program_of(job.name) in starts_node and not options.is_optimised(suite)
+        return [*suite.packages, *([NODE_PACKAGE] if needs_node and not os.environ.get("THALWEG_BIN") else [])]
+
+    built = {name: cargo.build_package(name) for name in sorted({name for job in jobs for name in packages_of(job)})}
+    releases = released_programs() if any(job.suite == UPGRADES.name for job in jobs) else []
+    prepared = []
+    for job in jobs:
+        files = [file for name in packages_of(job) for file in built[name]]
+        prepared.append(in_its_suite(job, [*files, *(releases if job.suite == UPGRADES.name else [])], options))
+    return prepared
+
+
+def released_programs() -> list[str]:
+    """Provides the program of each release, and returns their files."""
+    return subprocess.check_output(("tests/system/upgrades", "--build"), text=True).splitlines()
+
+
+def in_its_suite(job: Job, programs: Sequence[str], options: Options) -> Job:
+    """Gives a job the node, the time limit and the inputs of its suite. It also runs `programs`."""
+    suite = BY_NAME[job.suite]
+    optimised = cargo.target_folder() / "simulation"
+    if suite == SIMULATION:
+        programs = [*programs, str(optimised / "thalweg-simulate")]
+    elif options.is_optimised(suite):
+        node = options.node or str(optimised / "thalweg")
+        programs = [*programs, node]
+        job = replace(job, environment={**job.environment, "THALWEG_BIN": node})
+    # The job of the doc examples compiles them, and may wait for another build.
+    if suite in MAKE_TEST and job.repeat is Repeat.LIBTEST:
+        job = replace(job, seconds_max=TEST_SECONDS_MAX)
+    reads_sources = suite.reads_sources and plan.program_of(job.name) not in READ_NO_SOURCES
+    return replace(job, programs=(*job.programs, *programs), reads_sources=reads_sources)
 
 
 def divided(program: Job) -> list[Job]:
@@ -249,20 +361,23 @@ def divided(program: Job) -> list[Job]:
     return plan.divide(program, tests)
 
 
-def repeat_under_load(name: str, filters: Sequence[str], minutes: float, logs: Path) -> bool:
+def repeat_under_load(name: str, filters: Sequence[str], minutes: float, run: Run) -> bool:
     """Repeats a program until it fails, while twice as many other processes want the processor as there are cores."""
     programs = {program.name: program for program in cargo.workspace().programs}
     if name not in programs:
         sys.exit(f"no test program is called `{name}`; there are: {', '.join(sorted(programs))}")
     [program] = cargo.build([programs[name]])
-    logs.mkdir(exist_ok=True)
+    if cargo.workspace().needs_node([programs[name]]) and not os.environ.get("THALWEG_BIN"):
+        cargo.build_package(NODE_PACKAGE)
+    job = replace(program, command=(*program.command, *filters), results=RESULTS.get(name, ""))
     busy = ("timeout", f"{minutes}m", "sh", "-c", "while :; do :; done")
-    load = [subprocess.Popen(busy) for _ in range(2 * (os.cpu_count() or 1))]
+    load = [subprocess.Popen(busy) for _ in range(2 * pool.CORES)]
     try:
         while load[0].poll() is None:
-            [outcome] = pool.run([replace(program, command=(*program.command, *filters))], logs)
-            print(report.ended(outcome), *remarks(outcome, "repeated"), sep="\n")
-            if not outcome.passed or remarks(outcome, "repeated"):
+            for outcome in pool.run([job], run.logs):
+                print(report.ended(outcome), *remarks(outcome, "repeated"), sep="\n")
+                run.keep_evidence(outcome)
+            if needs_explaining(outcome):
                 return False
             if passed_count(outcome) == 0:
                 sys.exit(f"`{name}` has no test whose name contains {' or '.join(filters)}")
@@ -277,22 +392,56 @@ def print_suites(title: str, suites: Iterable[Suite]) -> None:
         print(line)
 
 
+def seed_of_test_all(memory: Memory, resume: bool) -> str:
+    """Draws and records the seed of the property tests, or continues with the seed of the run that is resumed."""
+    earlier = memory.seed() if resume else None
+    seed = os.environ.get("PROPTEST_RNG_SEED") or earlier or str(random.getrandbits(63))
+    if seed != earlier:
+        memory.begin_test_all(seed)
+    return seed
+
+
+def test_all(cache: Path, options: Options, suites: Sequence[Suite]) -> bool:
+    # These would reach the targets that the suites call, and change which tests and programs those run.
+    for name in ("ARGS", "MAKEFLAGS", "PROFILE", "THALWEG_BIN"):
+        os.environ.pop(name, None)
+    os.environ["CI"] = "1"
+    os.environ["PROPTEST_RNG_SEED"] = seed_of_test_all(Memory(cache / "tests"), options.resume)
+    print(f"Property tests use PROPTEST_RNG_SEED={os.environ['PROPTEST_RNG_SEED']}")
+    os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
+    os.environ.update(conda.terraform(cache / "conda", os.environ))
+    conda.install(cache / "conda", "kubernetes", os.environ["PATH"])
+    commit = inputs.clean_commit()
+    run = Run(cache / "tests", options)
+    if not run.test(suites):
+        print("`make test-all RESUME=1` runs the jobs that have not passed, and those whose inputs have changed.")
+        return False
+    if left := [suite for suite in BY_NAME.values() if suite not in suites]:
+        print_suites("The selected suites have passed. These are left for `make test-all RESUME=1`:", left)
+    else:
+        is_flaky = bool(run.progress and run.progress.passed_only_when_resumed())
+        print(report.test_all_passed(commit if commit == inputs.clean_commit() else None, options.node, is_flaky))
+    return True
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=".ci/tests", description=__doc__)
     parser.add_argument(
-        "--at-once", type=int, default=pool.AT_ONCE, metavar="JOBS", help="how many jobs run side by side"
+        "--at-once", type=int, default=pool.AT_ONCE_MAX, metavar="JOBS", help="the most jobs that run side by side"
     )
-    parser.set_defaults(began=math.inf, resume=False, suites=(), jobs=())
+    parser.set_defaults(began=None, resume=False, optimised=False, suites=(), jobs=())
     commands = parser.add_subparsers(dest="command")
     test = commands.add_parser("test", help="the log and every API of the node (the default)")
     test.add_argument("--suites", nargs="+", choices=BY_NAME, default=(), help="these suites instead")
-    test.add_argument("--jobs", nargs="+", default=(), help="only these jobs or programs, such as raft or system:log")
+    test.add_argument(
+        "--jobs", nargs="+", default=(), help="only these programs or tests, as in raft or system::backup"
+    )
+    test.add_argument("--optimised", action="store_true", help="further suites use the optimised build")
     everything = commands.add_parser("all", help="that and every suite; a skip or a retry is a failure")
-    everything.add_argument("--resume", action="store_true", help="skip the jobs that passed in the previous run")
+    everything.add_argument("--resume", action="store_true", help="skip the jobs that have passed with the same inputs")
     everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="`make test` and these")
-    commands.add_parser("list", help="list the suites, and say which are due")
-    commands.add_parser("due", help="the suites that are due")
-    gate = commands.add_parser("gate", help="`make test` and the suites that are due, within the gate's time limits")
+    commands.add_parser("list", help="list the suites")
+    gate = commands.add_parser("gate", help="the stages of the gate that follow `make verify`")
     gate.add_argument("--began", type=float, default=time.time(), metavar="UNIX_SECONDS")
     unsteady = commands.add_parser("unsteady", help="repeat a test program under load until it fails")
     unsteady.add_argument("--minutes", type=float, default=30)
@@ -303,31 +452,30 @@ def arguments() -> argparse.Namespace:
 
 def main(asked: argparse.Namespace) -> bool:
     cache = Path(os.environ["THALWEG_CACHE"]).absolute()
-    is_test_all = asked.command == "all"
-    options = Options(asked.at_once, asked.began, is_test_all=is_test_all, resume=asked.resume, only=tuple(asked.jobs))
-    os.environ["PROPTEST_RNG_SEED"] = property_seed(is_test_all)
+    if os.environ.get("THALWEG_BIN"):
+        # The jobs run in other folders.
+        os.environ["THALWEG_BIN"] = str(Path(os.environ["THALWEG_BIN"]).absolute())
+    options = Options(
+        at_once=asked.at_once,
+        gate_began=asked.began,
+        is_test_all=asked.command == "all",
+        resume=asked.resume,
+        optimised=asked.optimised or asked.command == "all",
+        node=os.environ.get("THALWEG_BIN", ""),
+        only=tuple(asked.jobs),
+    )
+    if options.is_test_all:
+        return test_all(cache, options, [*MAKE_TEST, *named(asked.suites)])
+    os.environ["PROPTEST_RNG_SEED"] = os.environ.get("PROPTEST_RNG_SEED") or cargo.fixed_seed()
     run = Run(cache / "tests", options)
     match asked.command:
         case "list":
-            due = run.due()
-            for suite in BY_NAME.values():
-                print(f"{suite.name:<12} {suite.about}" + (f" (due: {due[suite.name]})" if suite.name in due else ""))
+            print(*(f"{suite.name:<12} {suite.about}" for suite in BY_NAME.values()), sep="\n")
             return True
         case "unsteady":
-            return repeat_under_load(asked.program, asked.filters, asked.minutes, run.logs)
-        case "all":
-            os.environ["CI"] = "1"
-            os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
-            os.environ.update(conda.terraform(cache / "conda", os.environ))
-            conda.install(cache / "conda", "kubernetes", os.environ["PATH"])
-            print(f"Property tests use PROPTEST_RNG_SEED={os.environ['PROPTEST_RNG_SEED']}")
-            passed = run.test([*MAKE_TEST, *named(asked.suites)])
-            print_suites("Left for `make test-all RESUME=1`:", named(one for one in BY_NAME if one not in run.finished))
-            return passed
-        case "due" | "gate":
-            due = run.due()
-            print(*(f"{name} is due: {reason}" for name, reason in due.items()), sep="\n")
-            suites = [*(MAKE_TEST if asked.command == "gate" else ()), *named(due)]
+            return repeat_under_load(asked.program, asked.filters, asked.minutes, run)
+        case "gate":
+            suites = list(GATE)
         case _:
             suites = named(asked.suites) or list(MAKE_TEST)
     if NODE in suites and os.environ.get("CI"):

@@ -1,55 +1,58 @@
-"""What this machine remembers between runs, for all its clones: job times, suite passes, and `test-all` progress."""
+"""What this machine remembers between runs, for all its clones: the costs of jobs, and the progress of `test-all`.
 
-import hashlib
+Holds: a file is replaced in one step, so a run that is killed at any moment leaves the old content or the new.
+"""
+
 import json
 import os
-from collections.abc import Iterable
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from plan import Pass
+from jobs import Cost
 
-# What tools leave in a checkout.
-NO_SOURCES = {"__pycache__", "node_modules", "target", ".mypy_cache", ".ruff_cache", ".pytest_cache"}
+
+@dataclass(frozen=True)
+class Result:
+    """How a job of `make test-all` has ended with the inputs that have this fingerprint."""
+
+    fingerprint: str
+    # It has passed without a retry or a skip.
+    passed: bool
+    # It has failed at least once, now or before the run was resumed.
+    has_failed: bool
 
 
 class Memory:
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        self.times_file = folder / "times.json"
-        self.passes_file = folder / "passes.json"
-        self.progress_file = folder / "progress.json"
+        self.costs_file = folder / "costs.json"
+        self.progress_file = folder / "test-all.json"
 
-    def seconds(self) -> dict[str, float]:
-        return read(self.times_file)
+    def costs(self) -> dict[str, Cost]:
+        return {title: Cost(*seconds) for title, seconds in read(self.costs_file).items()}
 
-    def note_seconds(self, title: str, seconds: float) -> None:
-        write(self.times_file, {**read(self.times_file), title: round(seconds, 1)})
+    def note_cost(self, title: str, cost: Cost) -> None:
+        write(self.costs_file, {**read(self.costs_file), title: [round(cost.seconds, 2), round(cost.cpu_seconds, 2)]})
 
-    def passes(self) -> dict[str, Pass]:
-        return {name: Pass(**fields) for name, fields in read(self.passes_file).items()}
+    def begin_test_all(self, seed: str) -> None:
+        write(self.progress_file, {"seed": seed, "results": {}})
 
-    def note_pass(self, suite: str, last: Pass) -> None:
-        write(self.passes_file, {**read(self.passes_file), suite: asdict(last)})
+    def seed(self) -> str | None:
+        """The seed of the property tests in the latest `make test-all`."""
+        return read(self.progress_file).get("seed")
 
-    def note_failure(self, suite: str) -> None:
-        """The suite is due from now on, even if its subject is as it was at its last pass."""
-        write(self.passes_file, {name: last for name, last in read(self.passes_file).items() if name != suite})
+    def results(self) -> dict[str, Result]:
+        return {title: Result(**fields) for title, fields in read(self.progress_file).get("results", {}).items()}
 
-    def progress(self) -> dict[str, str]:
-        """The jobs that have passed in the latest `make test-all`, each with the commit that it tested."""
-        return read(self.progress_file)
-
-    def note_progress(self, title: str, commit: str) -> None:
-        write(self.progress_file, {**self.progress(), title: commit})
-
-    def forget_progress(self) -> None:
-        self.progress_file.unlink(missing_ok=True)
+    def note_result(self, title: str, result: Result) -> None:
+        progress = read(self.progress_file)
+        progress.setdefault("results", {})[title] = asdict(result)
+        write(self.progress_file, progress)
 
 
 def read(file: Path) -> dict[str, Any]:
-    """Without the file, all suites are due and jobs start in another order. So a damaged one counts as missing."""
+    """Without the file, every job runs, perhaps in another order. So a damaged file counts as missing."""
     try:
         return dict(json.loads(file.read_text()))
     except (FileNotFoundError, ValueError, TypeError):
@@ -58,19 +61,5 @@ def read(file: Path) -> dict[str, Any]:
 
 def write(file: Path, content: dict[str, Any]) -> None:
     new = file.with_suffix(f".{os.getpid()}")
-    new.write_text(json.dumps(content, indent=1, sort_keys=True))
+    new.write_text(json.dumps(content, sort_keys=True))
     new.replace(file)
-
-
-def subject_hash(root: Path, subject: Iterable[str]) -> str:
-    """A hash of the names and contents of all files of a subject. It is the same in every clone."""
-    digest = hashlib.sha256()
-    for name in subject:
-        top = root / name
-        if not top.exists():
-            raise FileNotFoundError(f"a subject in .ci/runner/suites.py names `{name}`, which does not exist")
-        for path in sorted([top, *top.rglob("*")]):
-            relative = path.relative_to(root)
-            if path.is_file() and NO_SOURCES.isdisjoint(relative.parts):
-                digest.update(f"{relative}\0".encode() + hashlib.sha256(path.read_bytes()).digest())
-    return digest.hexdigest()

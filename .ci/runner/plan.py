@@ -1,39 +1,39 @@
 """Which tests and suites run, and in which order. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-from jobs import Job
-from suites import EVERY_TEST, IN_MAKE_TEST, LOG, NODE, PARTS, REPLICAS, SHORT_SEEDS, SIMULATION, SUITES, TIMED, Suite
+from jobs import Cost, Job
+from suites import EVERY_TEST, GATE, IN_MAKE_TEST, LOG, MAKE_TEST, NODE, ONE_JOB_PER_TEST, SQL, SUITES, TIMED, Suite
 from workspace import Program, Workspace
 
-# The longest programs, for a machine that has not timed them yet.
-USUAL_SECONDS = {
-    "system:log": 350,
-    "system:backups": 340,
-    "system:consumers": 300,
-    "crash": 90,
-    "kinesis": 80,
-    "raft": 70,
-    "smoke": 50,
-    "commands": 45,
-    "models": 40,
+# The costs of the long programs of `make test`, for a machine that has not timed them yet.
+USUAL_COSTS = {
+    "crash": Cost(100, 40),
+    "kinesis": Cost(85, 45),
+    "smoke": Cost(50, 40),
+    "models": Cost(45, 80),
+    "determinism": Cost(25, 40),
+    # These are the costs of one test.
+    "system": Cost(7, 2.5),
+    "raft": Cost(3.5, 1),
+    "server": Cost(3, 0.7),
+    "commands": Cost(2, 0.8),
+    "controller": Cost(0.6, 0.2),
+    "shard": Cost(0.6, 0.2),
 }
-
-
-@dataclass(frozen=True)
-class Pass:
-    """The last time that a suite passed on this machine."""
-
-    subject_hash: str
-    at: float
+UNKNOWN_COST = Cost(1, 1)
+# A job that mostly waits still computes in bursts.
+CORES_MIN = 0.15
+# The other suites start servers whose CPU time is not reported to the runner.
+SUITE_CORES_MIN = 0.6
 
 
 def stages(suites: Sequence[Suite]) -> list[list[Suite]]:
     """Groups the suites that are built together. A stage reports its result before the next one is built."""
-    leading = (LOG, SHORT_SEEDS, REPLICAS, NODE, SIMULATION)
-    rest = [suite for suite in suites if suite not in leading]
-    return [[suite] for suite in leading if suite in suites] + ([rest] if rest else [])
+    rest = [suite for suite in suites if suite not in (*GATE, SQL)]
+    every_stage = [*([suite] for suite in GATE), rest, [SQL]]
+    return [stage for stage in every_stage if stage and stage[0] in suites]
 
 
 def programs_of(suite: Suite, workspace: Workspace) -> list[Program]:
@@ -47,10 +47,15 @@ def programs_of(suite: Suite, workspace: Workspace) -> list[Program]:
     return [program for program in workspace.programs if program.name in suite.tests]
 
 
-def program_of(job: str) -> str:
-    """The name of a job's program, such as `system` for `system:log`."""
-    program, _, part = job.rpartition(":")
-    return program if part == "timed" or part in PARTS.get(program, ()) else job
+def program_of(selector: str) -> str:
+    """The program that a word of JOBS names, such as `system` for `system::backup` or `clients` for `clients:timed`."""
+    return selector.partition("::")[0].removesuffix(":timed")
+
+
+def is_selected(job: Job, selector: str) -> bool:
+    if "::" in selector:
+        return job.is_one_test and f"{job.name}::{job.tests[0]}".startswith(selector)
+    return selector in (job.name, program_of(job.name))
 
 
 def suite_of(program: str, test: str, default: str) -> str:
@@ -59,34 +64,29 @@ def suite_of(program: str, test: str, default: str) -> str:
     return next((suite.name for suite in SUITES if test.startswith(suite.tests.get(program, ()))), default)
 
 
-def part_of(program: str, test: str) -> str:
-    parts = {"timed": TIMED.get(program, ()), **PARTS.get(program, {})}
-    return next((part for part, beginnings in parts.items() if test.startswith(beginnings)), "")
-
-
 def divide(program: Job, tests: Sequence[str]) -> list[Job]:
     """Puts each test into exactly one job. A test that no suite names stays in the suite of `program`."""
-    parts: dict[tuple[str, str], list[str]] = {}
+    parts: dict[tuple[str, bool], list[str]] = {}
     for test in tests:
-        parts.setdefault((suite_of(program.name, test, program.suite), part_of(program.name, test)), []).append(test)
+        is_timed = test.startswith(TIMED.get(program.name, ()))
+        parts.setdefault((suite_of(program.name, test, program.suite), is_timed), []).append(test)
     jobs = []
-    for (suite, part), its_tests in parts.items():
-        name = f"{program.name}:{part}" if part else program.name
-        job = replace(program, name=name, suite=suite, tests=tuple(its_tests))
-        jobs.append(undisturbed(job) if part == "timed" else job)
+    for (suite, is_timed), its_tests in parts.items():
+        job = replace(program, suite=suite, tests=tuple(its_tests), alone=is_timed)
+        if program.name in ONE_JOB_PER_TEST:
+            jobs += [replace(job, tests=(test,), is_one_test=True) for test in its_tests]
+        elif is_timed:
+            one_at_a_time = {**job.environment, "RUST_TEST_THREADS": "1"}
+            jobs.append(replace(job, name=f"{job.name}:timed", environment=one_at_a_time))
+        else:
+            jobs.append(job)
     return jobs
-
-
-def undisturbed(job: Job) -> Job:
-    """A job whose tests run one at a time, while no other job runs."""
-    return replace(job, alone=True, environment={**job.environment, "RUST_TEST_THREADS": "1"})
 
 
 def named_tests() -> dict[str, list[str]]:
     """The programs that suites.py divides, each with all beginnings of test names that it mentions."""
-    parts = ({program: beginnings} for program in PARTS for beginnings in PARTS[program].values())
-    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, TIMED, *parts, *(suite.tests for suite in SUITES)]
-    named: dict[str, list[str]] = {}
+    named: dict[str, list[str]] = {program: [] for program in ONE_JOB_PER_TEST}
+    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, TIMED, *(suite.tests for suite in SUITES)]
     for table in tables:
         for program, beginnings in table.items():
             named.setdefault(program, []).extend(beginnings)
@@ -98,31 +98,19 @@ def names_without_a_test(program: str, tests: Sequence[str]) -> list[str]:
     return [name for name in named_tests()[program] if not any(test.startswith(name) for test in tests)]
 
 
-def in_order(jobs: Iterable[Job], seconds: Mapping[str, float]) -> list[Job]:
-    """Jobs that run alone or in the background come first, and keep their order.
+def schedule(jobs: Iterable[Job], recorded: Mapping[str, Cost]) -> list[Job]:
+    """Gives each job the share of the CPU that it is expected to use, and orders the jobs.
 
-    Unit tests follow, because they are many and quick. Otherwise the longest job comes first, so that no core is idle
-    at the end.
+    Jobs that run alone come first, and keep their order. Then the longest job comes first, so that no core is idle at
+    the end.
     """
 
-    def rank(job: Job) -> tuple[int, float]:
-        if job.alone or job.background:
-            return (0, 0)
-        return (1 if job.name.endswith(":lib") else 2, -seconds.get(job.title, USUAL_SECONDS.get(job.name, 0)))
+    def cost(job: Job) -> Cost:
+        return recorded.get(job.title) or USUAL_COSTS.get(job.name, UNKNOWN_COST)
 
-    return sorted(jobs, key=rank)
+    def cores(job: Job) -> float:
+        least = CORES_MIN if any(job.suite == suite.name for suite in MAKE_TEST) else SUITE_CORES_MIN
+        return max(least, cost(job).cpu_seconds / max(cost(job).seconds, 0.01))
 
-
-def due(suites: Iterable[Suite], hashes: Mapping[str, str], passes: Mapping[str, Pass]) -> dict[str, str]:
-    """The suites that the gate runs, each with the reason. Those that have waited longest come first."""
-    names = [suite.name for suite in suites if suite.subject]
-    names.sort(key=lambda name: passes[name].at if name in passes else 0.0)
-    reasons = {}
-    for name in names:
-        if name not in passes:
-            reasons[name] = "it has not passed on this machine"
-        elif passes[name].subject_hash != hashes[name]:
-            reasons[name] = "its subject has changed"
-        elif name == names[0]:
-            reasons[name] = "it has waited longest"
-    return reasons
+    ordered = sorted(jobs, key=lambda job: (0, 0) if job.alone else (1, -cost(job).seconds))
+    return [replace(job, cores=cores(job)) for job in ordered]

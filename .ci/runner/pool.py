@@ -1,124 +1,162 @@
 """Runs jobs side by side, because most tests wait for timers or for other processes.
 
-Holds: when the pool ends, also by a signal, no process of a job is left.
+Holds: however the runner ends, no process of a job and none of its temporary files is left.
 """
 
 import contextlib
 import math
 import os
+import shutil
 import signal
 import subprocess
+import sys
+import tempfile
 import time
 from collections import deque
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
+import guardian
+from guardian import CLEANUP_SECONDS, POLL_SECONDS, signal_group
 from jobs import Interruption, Job, Outcome
 
-# Each Rust program runs one test a core already. With more, nodes starve and count as dead.
-AT_ONCE = 2
-# A job that takes longer hangs.
-JOB_SECONDS_MAX = 3600
-# A background job gets only the CPU time that the others leave, so it may take longer.
-BACKGROUND_SECONDS_MAX = 4 * JOB_SECONDS_MAX
-# About a tenth of a busy processor. With less, a simulation seed could exceed its own limit of real time.
-BACKGROUND_NICENESS = 10
-# After SIGINT, a job has this long to stop its servers and to remove its network namespaces.
-CLEANUP_SECONDS = 30
-POLL_SECONDS = 0.05
+CORES = len(os.sched_getaffinity(0))
+# This many jobs run at once whatever they cost, so that a job which needs every core, or a busy machine, stalls no run.
+AT_ONCE_MIN = 2
+AT_ONCE_MAX = 4 * CORES
+# The part of the machine that jobs may use together. The rest absorbs bursts, in which starved nodes would look dead.
+BUSY_MAX = 0.9
+# The machine's load is measured over at least this time, and a measurement that took longer than the maximum is stale.
+LOAD_SECONDS_MIN = 0.3
+LOAD_SECONDS_MAX = 2.0
+# The locks by which all tests on this machine reserve ports: see tests/support/ports.py.
+PORT_LOCKS = "thalweg-ports"
 
 
 @dataclass(frozen=True)
 class Running:
     job: Job
     process: subprocess.Popen[bytes]
-    log: Path
+    # It stays open, because another run may delete the file.
+    log: IO[bytes]
+    scratch: Path
     began: float
 
 
-def run(
-    jobs: Iterable[Job], logs: Path, at_once: int = AT_ONCE, deadline: float = math.inf
-) -> Generator[Outcome, None, None]:
-    """Yields the jobs as they end. It takes the next one from `jobs` only when another may start.
+class Load:
+    """Measures the whole machine, which may be slower or busier than it was when the costs of jobs were recorded."""
 
-    Background jobs run one at a time, in their order. Those that wait delay no foreground job.
+    def __init__(self) -> None:
+        self.since = time.monotonic()
+        self.ticks = cpu_ticks()
+
+    def has_room(self) -> bool:
+        """Each measurement admits at most one job, so that clusters do not all start in the same moment."""
+        seconds = time.monotonic() - self.since
+        if seconds < LOAD_SECONDS_MIN:
+            return False
+        earlier = self.ticks
+        self.since = time.monotonic()
+        self.ticks = cpu_ticks()
+        busy, total = (now - before for now, before in zip(self.ticks, earlier, strict=True))
+        return seconds <= LOAD_SECONDS_MAX and busy <= BUSY_MAX * total
+
+
+def cpu_ticks() -> tuple[int, int]:
+    """The busy time and the total time of all cores since the machine started."""
+    with Path("/proc/stat").open() as stat:
+        ticks = [int(field) for field in stat.readline().split()[1:9]]
+    idle, waiting_for_disk = ticks[3:5]
+    return sum(ticks) - idle - waiting_for_disk, sum(ticks)
+
+
+def may_start(job: Job, running: Sequence[Job], at_once: int, load: Load) -> bool:
+    if not running:
+        return True
+    if len(running) >= at_once or any(one.alone for one in (job, *running)):
+        return False
+    if len(running) < AT_ONCE_MIN:
+        return True
+    return sum(one.cores for one in (job, *running)) <= BUSY_MAX * CORES and load.has_room()
+
+
+def run(
+    jobs: Iterable[Job], logs: Path, at_once: int = AT_ONCE_MAX, deadline: float = math.inf
+) -> Generator[Outcome, None, None]:
+    """Starts the jobs in their order, and yields them as they end.
+
+    The temporary folder of an outcome exists until the caller asks for the next outcome.
 
     At `deadline`, a Unix time, it stops the running jobs, and yields the remaining ones without starting them.
     """
+    waiting = deque(jobs)
     running: list[Running] = []
-    queued: deque[Job] = deque()
-
-    def launch(job: Job) -> Iterator[Outcome]:
-        if time.time() > deadline:
-            yield Outcome(job, 1, "", interruption=Interruption.DEADLINE)
-        else:
-            running.append(start(job, logs))
-
-    def launch_queued() -> Iterator[Outcome]:
-        while queued and not any(one.job.background for one in running):
-            yield from launch(queued.popleft())
-
-    def finish_one() -> Iterator[Outcome]:
-        yield wait_for_one(running, deadline)
-        yield from launch_queued()
-
-    try:
-        for job in jobs:
-            if job.background:
-                queued.append(job)
-                yield from launch_queued()
-                continue
-            while job.alone and foreground(running):
-                yield from finish_one()
-            yield from launch(job)
-            while len(foreground(running)) >= (1 if job.alone else at_once):
-                yield from finish_one()
-        while running:
-            yield from finish_one()
-    finally:
-        # The stack stops every job, even if a second signal arrives meanwhile.
-        with contextlib.ExitStack() as stack:
-            for one in running:
-                stack.callback(stop, one)
+    load = Load()
+    with guarded_folder() as (folder, groups):
+        try:
+            while waiting or running:
+                while waiting and time.time() > deadline:
+                    yield Outcome(waiting.popleft(), 1, "", interruption=Interruption.DEADLINE)
+                while waiting and may_start(waiting[0], [one.job for one in running], at_once, load):
+                    running.append(start(waiting.popleft(), logs, folder / str(len(waiting))))
+                    groups.write(b"%d\n" % running[-1].process.pid)
+                time.sleep(POLL_SECONDS)
+                for one in list(running):
+                    if outcome := poll(one, deadline):
+                        running.remove(one)
+                        groups.write(b"%d\n" % -one.process.pid)
+                        yield outcome
+                        shutil.rmtree(one.scratch, ignore_errors=True)
+        finally:
+            # The stack stops every job, even if a second signal arrives meanwhile.
+            with contextlib.ExitStack() as stack:
+                for one in running:
+                    stack.callback(one.log.close)
+                    stack.callback(stop, one)
 
 
-def foreground(running: list[Running]) -> list[Running]:
-    return [one for one in running if not one.job.background]
+@contextlib.contextmanager
+def guarded_folder() -> Iterator[tuple[Path, IO[bytes]]]:
+    """A temporary folder, and the input of the guardian that removes it."""
+    # The name is short because the path of a Unix socket is limited to 107 bytes.
+    folder = Path(tempfile.mkdtemp(prefix="tw-"))
+    # Some tests run their servers as other users.
+    folder.chmod(0o755)
+    command = (sys.executable, "-B", guardian.__file__, str(folder))
+    with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, start_new_session=True) as process:
+        assert process.stdin is not None
+        yield folder, process.stdin
 
 
-def start(job: Job, logs: Path) -> Running:
-    log = logs / f"{job.title.replace('/', '-')}.log"
-    with log.open("wb") as output:
-        process = subprocess.Popen(
-            job.arguments,
-            cwd=job.folder,
-            env={**os.environ, **job.environment},
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-        )
-    if job.background:
-        lower_priority(process.pid)
-    return Running(job, process, log, time.monotonic())
+def make_shared_folder(folder: Path) -> None:
+    with contextlib.suppress(FileExistsError):
+        folder.mkdir()
+        folder.chmod(0o1777)
 
 
-def lower_priority(session: int) -> None:
-    """Does nothing if the runner's own priority is lower already and it may not raise it."""
-    with contextlib.suppress(OSError):
-        os.setpriority(os.PRIO_PGRP, session, BACKGROUND_NICENESS)
-        # A kernel with autogroups first divides the CPU among sessions, whatever the niceness of their processes.
-        Path(f"/proc/{session}/autogroup").write_text(str(BACKGROUND_NICENESS))
-
-
-def wait_for_one(running: list[Running], deadline: float) -> Outcome:
-    while True:
-        for one in running:
-            if outcome := poll(one, deadline):
-                running.remove(one)
-                return outcome
-        time.sleep(POLL_SECONDS)
+def start(job: Job, logs: Path, scratch: Path) -> Running:
+    """The job keeps the data of its clusters in `scratch`, so that they outlast a failure, a crash or a hang."""
+    port_locks = Path(tempfile.gettempdir()) / PORT_LOCKS
+    make_shared_folder(port_locks)
+    make_shared_folder(scratch)
+    (scratch / PORT_LOCKS).symlink_to(port_locks)
+    logs.mkdir(parents=True, exist_ok=True)
+    path = logs / f"{job.file_name}.log"
+    # Another run of the same job may still be writing to the old file.
+    path.unlink(missing_ok=True)
+    log = path.open("a+b")
+    process = subprocess.Popen(
+        job.arguments,
+        cwd=job.folder,
+        env={**os.environ, "TMPDIR": str(scratch), "KEEP_TEST_DATA": "1", **job.environment},
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        start_new_session=True,
+    )
+    return Running(job, process, log, scratch, time.monotonic())
 
 
 def poll(one: Running, deadline: float) -> Outcome | None:
@@ -128,7 +166,7 @@ def poll(one: Running, deadline: float) -> Outcome | None:
     interruption = None
     if pid:
         one.process.returncode = os.waitstatus_to_exitcode(status)
-    elif seconds > (BACKGROUND_SECONDS_MAX if one.job.background else JOB_SECONDS_MAX):
+    elif seconds > one.job.seconds_max:
         interruption = Interruption.HANG
     elif time.time() > deadline:
         interruption = Interruption.DEADLINE
@@ -137,20 +175,17 @@ def poll(one: Running, deadline: float) -> Outcome | None:
     # Also after an exit, because a crashed test leaves its nodes behind.
     stop(one)
     cpu_seconds = usage.ru_utime + usage.ru_stime if pid else 0.0
-    output = one.log.read_text(errors="replace")
-    return Outcome(one.job, one.process.returncode, output, seconds, cpu_seconds, interruption)
+    with one.log:
+        one.log.seek(0)
+        output = one.log.read().decode(errors="replace")
+    return Outcome(one.job, one.process.returncode, output, seconds, cpu_seconds, interruption, one.scratch)
 
 
 def stop(one: Running) -> None:
     try:
-        signal_group(one, signal.SIGINT)
+        signal_group(one.process.pid, signal.SIGINT)
         with contextlib.suppress(subprocess.TimeoutExpired):
             one.process.wait(CLEANUP_SECONDS)
     finally:
-        signal_group(one, signal.SIGKILL)
+        signal_group(one.process.pid, signal.SIGKILL)
         one.process.wait()
-
-
-def signal_group(one: Running, number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(one.process.pid, number)

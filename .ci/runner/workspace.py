@@ -51,10 +51,6 @@ class Workspace:
             waiting |= {one["name"] for one in members if one["kind"] != "dev" or name in roots} - found
         return found
 
-    def sources(self, packages: Iterable[str]) -> list[str]:
-        """The folders from which these packages are built."""
-        return sorted(str(folder_of(self.packages[name]).relative_to(self.root)) for name in self.closure(packages))
-
     def needs_node(self, programs: Iterable[Program]) -> bool:
         return SANDBOX_PACKAGE in self.closure(program.package for program in programs)
 
