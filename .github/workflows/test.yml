@@ -30,3 +30,11 @@ jobs:
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # The tests with networks, disks and clocks of their own need root.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true ${{ inputs.command || '.ci/run' }}
+      # A test that passed on its retry has left its first failure here too.
+      - if: always()
+        run: |
+          cd ~/.cache/thalweg/tests 2> /dev/null && [ -d failures ] || exit 0
+          sudo tar --sparse -czf "$RUNNER_TEMP/failures.tar.gz" failures
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with: {name: failures, path: "${{ runner.temp }}/failures.tar.gz", if-no-files-found: ignore}
