@@ -18,6 +18,7 @@ from test_access import AUDIT, await_refused_login
 from wire import Link, code
 
 SESSION_SECONDS = 6
+HOUR_SECONDS = 3_600
 
 
 @pytest.fixture(scope="module")
@@ -78,32 +79,44 @@ def test_librdkafka_keeps_its_records_and_its_membership_across_two_expiries(top
 
 
 @pytest.mark.parametrize(("project", "handler"), [("java", None), ("java-3.9", "TokenFileLogin")])
-def test_java_reads_a_token_file_and_writes_across_two_expiries(topic, issuer, tmp_path, project, handler):
+def test_java_reads_its_token_file_again_and_writes_across_two_expiries(topic, issuer, tmp_path, project, handler):
     file, package = tmp_path / "token", "org.apache.kafka.common.security.oauthbearer"
-    expiry = int(time.time()) + (20 if handler else 600)
-    file.write_text(issuer.token(exp=expiry))
+    # The client reads the file again when four fifths of the token's life are over, so the token is old rather than
+    # short-lived. If a token expires before a slow JVM has logged in, the client never reads the file again.
+    now = int(time.time())
+    file.write_text(issuer.token(iat=now - 10 * HOUR_SECONDS, exp=now + HOUR_SECONDS))
     settings = {
         "security.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism": "OAUTHBEARER",
         "sasl.login.callback.handler.class": handler or f"{package}.OAuthBearerLoginCallbackHandler",
+        "sasl.login.refresh.min.period.seconds": 1,
         "sasl.oauthbearer.token.endpoint.url": f"file:{file}",
         "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required extension_role="{topic.name}";',
     }
     program, *options = java("Client", settings, project)
     client = [program, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{file}", *options]
-    place, values = [topic.cluster.servers, topic.name], ["first"]
+    place, values = [topic.cluster.servers, topic.name], []
     with subprocess.Popen([*client, "write", *place], stdin=subprocess.PIPE, text=True, bufsize=1) as writer:
-        writer.stdin.write("key\tfirst\n")
-        eventually(lambda: writer.poll() or with_key(topic, KEY).ends()[0])
-        if handler:
-            file.write_text(issuer.token(sub="renewed"))
-            # A node tolerates an expired token for a minute, so the role stops trusting it instead.
-            topic.cluster.run("role", "change", topic.name, "--subject", "app", "--subject", "renewed")
-            time.sleep(max(0, expiry - time.time()))
-            topic.cluster.run("role", "change", topic.name, "--subject", "renewed")
-        for value in across_two_expiries():
-            writer.stdin.write(f"key\t{value}\n")
-            values.append(value)
+
+        def write():
+            assert writer.poll() is None
+            values.append(str(len(values)))
+            writer.stdin.write(f"key\t{values[-1]}\n")
+
+        def logs_in_as(subject):
+            # The client renews a session only when it has a request to send.
+            write()
+            return topic.cluster.has_logged(AUDIT, f'"key":"{topic.name}"', f"subject {subject}")
+
+        eventually(lambda: logs_in_as("app"))
+        topic.cluster.run("role", "change", topic.name, "--subject", "app", "--subject", "renewed")
+        replacement = tmp_path / "replacement"
+        replacement.write_text(issuer.token(sub="renewed"))
+        replacement.replace(file)
+        eventually(lambda: logs_in_as("renewed"))
+        topic.cluster.run("role", "change", topic.name, "--subject", "renewed")
+        for _ in across_two_expiries():
+            write()
     assert writer.returncode == 0
     printed = output([*client, "read", *place, "java", str(len(values))])
     assert [line.split("\t")[-1] for line in printed.splitlines()] == values
