@@ -96,6 +96,8 @@ async fn run_script(name: &str, tools: &[&str], languages: impl Iterator<Item = 
     }
     if client_tests::has_tools(name, tools) {
         let output = command.output().await.unwrap();
+        // The summary has the measured pauses, and names the checks that do not apply to a language.
+        print!("{}", String::from_utf8_lossy(&output.stdout));
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }

@@ -14,8 +14,10 @@ import tempfile
 import threading
 import time
 import traceback
+from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from enum import Enum
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -23,9 +25,36 @@ from pathlib import Path
 from stage import ADDRESSES, AGENTS, Agent, Cluster, eventually
 
 HOUR_MS = 3_600_000
-# A library leaves a silent node after 3 s. The rest is for elections on a busy machine.
-GAP_SECONDS_MAX = 8
+# A library leaves a silent node after 3 s. The rest is for the interval between two records and for a new connection.
+# The bound is too short for a library that waits twice.
+PAUSE_SECONDS_MAX = 4.5
+# A node that is cut off from its peers keeps sending heartbeats, and first has to notice its isolation.
+CUT_OFF_PAUSE_SECONDS_MAX = 5.5
 QUEUE = {"visibility_ms": 30_000, "max_receives": 0, "time_limit_ms": 0}
+
+
+class Feature(Enum):
+    """What some client lacks by design. `README.md` explains each entry."""
+
+    KEY_BATCHES = "batches by key"
+    QUEUE_CREATION = "automatic creation of a queue"
+    GZIP_FOR_WORKERS = "compression of a worker's records"
+    ONE_NODE_FOR_ALL_SHARDS = "producers and readers that use one node for all shards"
+
+
+LACKING = {
+    "rust": {Feature.KEY_BATCHES, Feature.QUEUE_CREATION, Feature.GZIP_FOR_WORKERS, Feature.ONE_NODE_FOR_ALL_SHARDS},
+}
+# The features whose checks the current scenario has left out, by language.
+left_out = defaultdict(set)
+
+
+def has(agent, feature):
+    """The only way to exempt a language from a check, so that the summary never counts that check as passed."""
+    if feature in LACKING.get(agent.name, ()):
+        left_out[agent.name].add(feature)
+        return False
+    return True
 
 
 def story(agent, worker, shard):
@@ -60,8 +89,7 @@ def a_batch_waits_for_its_size_or_its_time(agent, _cluster, _together):
 
 
 def a_batch_of_one_key_waits_for_its_own_size(agent, _cluster, _together):
-    # The Rust client has no batches by key.
-    if agent.name == "rust":
+    if not has(agent, Feature.KEY_BATCHES):
         return
     agent.create(1)
     agent.send("work", "worker", events=True, form="key_batches", batch_records=10, batch_wait_ms=HOUR_MS)
@@ -153,8 +181,8 @@ def a_queue_worker_reports_a_new_queue_and_can_be_paused(agent, _cluster, _toget
     agent.create(1)
     agent.send("work", "worker", form="shards", queue=QUEUE)
     agent.wait_for("worker", "node", bool)
-    # The Rust client creates no queue by itself.
-    eventually("the log has a warning", lambda: agent.name == "rust" or "created the queue" in agent.log.read_text())
+    if has(agent, Feature.QUEUE_CREATION):
+        eventually("the log has a warning", lambda: "created the queue" in agent.log.read_text())
     agent.stats("worker", "pause")
     agent.do("produce", "producer", records=3)
     time.sleep(1)
@@ -199,6 +227,11 @@ def put_a_large_file(cluster):
 
 
 def records_are_compressed_in_both_directions(agent, cluster, together):
+    def work():
+        agent.send("work", "worker")
+        assert [one["data"] for one in agent.wait("worker", "handled", 201)[1:]] == written
+        agent.do("stop", "worker")
+
     agent.create(1)
     before = cluster.agent_bytes()
     together(lambda: None)
@@ -207,14 +240,15 @@ def records_are_compressed_in_both_directions(agent, cluster, together):
     agent.do("follow", "reader", records=201)
     written = [f"{agent.stream}/producer {number}" for number in range(200)]
     assert [one["data"] for one in agent.seen("reader", "read")[1:]] == written
-    # The Rust client transfers compressed batches instead of gzip, but not to a worker.
-    if agent.name != "rust":
-        agent.send("work", "worker")
-        assert [one["data"] for one in agent.wait("worker", "handled", 201)[1:]] == written
-        agent.do("stop", "worker")
+    worker_compresses = has(agent, Feature.GZIP_FOR_WORKERS)
+    if worker_compresses:
+        work()
     # That is a third of one uncompressed transfer, for three transfers in all languages.
     together(lambda: print(f"  bytes on the network: {cluster.agent_bytes() - before}"))
     assert cluster.agent_bytes() - before < 3_300_000
+    together(lambda: None)
+    if not worker_compresses:
+        work()
 
 
 def a_slow_line_fails_no_record_and_loses_no_connection(agent, cluster, together):
@@ -244,7 +278,7 @@ def a_producer_outlasts_a_long_outage_or_closes_in_time(agent, cluster, together
     began = time.monotonic()
     agent.send("produce", "patient", records=10, timeout_ms=HOUR_MS)
     agent.do("produce", "hasty", records=10, timeout_ms=HOUR_MS, close_ms=500)
-    assert (len(agent.seen("hasty", "failed")), time.monotonic() < began + GAP_SECONDS_MAX) == (10, True)
+    assert (len(agent.seen("hasty", "failed")), time.monotonic() < began + PAUSE_SECONDS_MAX) == (10, True)
     time.sleep(began + 62 - time.monotonic())
     stats = agent.stats("patient")
     assert all([stats["buffered_bytes"], not stats["failures"]]), stats
@@ -288,19 +322,19 @@ def survive(agent, cluster, together, seconds, *, agents_too):
 
 def clients_leave_a_silent_address_within_seconds(agent, cluster, together):
     """With a single node, the pauses include no election."""
-    gaps = survive(agent, cluster, together, GAP_SECONDS_MAX + 2, agents_too=True)
-    assert max(gaps.values()) < GAP_SECONDS_MAX, gaps
+    gaps = survive(agent, cluster, together, 10, agents_too=True)
+    assert max(gaps.values()) < PAUSE_SECONDS_MAX, gaps
 
 
 def clients_leave_a_silent_node(agent, cluster, together):
-    gaps = survive(agent, cluster, together, GAP_SECONDS_MAX + 2, agents_too=True)
-    assert max(gaps.values()) < GAP_SECONDS_MAX, gaps
+    gaps = survive(agent, cluster, together, 10, agents_too=True)
+    assert max(gaps.values()) < PAUSE_SECONDS_MAX, gaps
 
 
 def clients_of_one_name_leave_a_node_that_is_cut_off(agent, cluster, together):
-    # The node first has to notice that it is cut off.
-    gaps = survive(agent, cluster, together, 2 * GAP_SECONDS_MAX + 2, agents_too=False)
-    assert max(gaps.values()) < 2 * GAP_SECONDS_MAX, gaps
+    # The fault also outlasts the 10 s after which the node reports that it is not ready.
+    gaps = survive(agent, cluster, together, 18, agents_too=False)
+    assert max(gaps.values()) < CUT_OFF_PAUSE_SECONDS_MAX, gaps
 
 
 def a_queue_worker_that_knows_only_the_name_leaves_a_silent_node(agent, cluster, together):
@@ -324,19 +358,20 @@ def clients_use_the_node_in_their_zone_while_they_can_reach_it(agent, cluster, t
     agent.send("work", "worker")
     agent.send("follow", "reader", records=40)
     agent.send("produce", "producer", records=40, pause_ms=250)
-    # Rust's producers and readers call a shard's replicas directly.
-    for name in ("worker",) if agent.name == "rust" else ("producer", "reader", "worker"):
+    uses_one_node = has(agent, Feature.ONE_NODE_FOR_ALL_SHARDS)
+    for name in ("producer", "reader", "worker") if uses_one_node else ("worker",):
         agent.wait_for(name, "node", lambda node: (node or "").startswith(("node-2.", f"127.0.{AGENTS}.2:")))
         assert not agent.stats(name)["retries"], name
     together(cluster.links[AGENTS, 2].is_up.clear)
     try:
         cluster.command(f"put {agent.stream} --key k elsewhere", caller=1)
         eventually("the worker continues", lambda: any(one["key"] == "k" for one in agent.seen("worker", "handled")))
-        if agent.name != "rust":
+        if uses_one_node:
             agent.wait("producer", "written", 40)
         together(lambda: None)
     finally:
         cluster.links[AGENTS, 2].is_up.set()
+    agent.wait("producer", "written", 40)
     agent.wait("reader", "done")
     agent.do("stop", "worker")
 
@@ -373,7 +408,7 @@ def no_client_looks_healthy_during_an_outage(agent, cluster, together):
     agent.wait("reader", "read")
     together(lambda: [cluster.kill(node) for node in (2, 3)])
     agent.send("produce", "producer", records=1, timeout_ms=HOUR_MS)
-    time.sleep(2 * GAP_SECONDS_MAX)
+    time.sleep(16)
     # The remaining node sends its clients away twice in this time.
     samples = []
     for _ in range(24):
@@ -423,7 +458,7 @@ def a_shard_without_a_quorum_delays_only_its_own_records(agent, cluster, togethe
     agent.do("produce", "first", records=1)
     together(lambda: cluster.kill(3))
     # This producer outlasts its timeout.
-    agent.do("produce", "hasty", records=300, keys=50, pause_ms=40, timeout_ms=GAP_SECONDS_MAX * 1000)
+    agent.do("produce", "hasty", records=300, keys=50, pause_ms=40, timeout_ms=8000)
     lost = {shard_of("hasty", one["n"]): one for one in agent.seen("hasty", "failed")}
     assert len(lost) == 1, lost
     together(lambda: None)
@@ -495,6 +530,16 @@ def play(scenario, number, cluster, barrier, agent):
     return True
 
 
+def summary(agents, ended_well):
+    """A language passes a scenario only if it has played all of it."""
+    failed = [agent.name for agent, is_well in zip(agents, ended_well, strict=True) if not is_well]
+    passed = [agent.name for agent in agents if agent.name not in failed and agent.name not in left_out]
+    parts = [f"{len(passed)} of {len(agents)} passed"]
+    parts += [f"{name} failed" for name in failed]
+    parts += [f"not applicable to {name}: {one.value}" for name, features in left_out.items() for one in features]
+    return "; ".join(parts)
+
+
 def main():
     words = os.environ.get("SCENARIOS", "").split(",")
     results = []
@@ -506,11 +551,12 @@ def main():
             cluster = Cluster(sys.argv[1], Path(folder), stack, size)
             agents = list(map(partial(Agent, cluster), sys.argv[2::2], sys.argv[3::2]))
             for number, scenario in chosen:
-                passed = list(
+                left_out.clear()
+                ended_well = list(
                     pool.map(partial(play, scenario, number, cluster, threading.Barrier(len(agents))), agents)
                 )
-                print(f"{scenario.__name__}: {sum(passed)} of {len(agents)} passed", flush=True)
-                results += passed
+                print(f"{scenario.__name__}: {summary(agents, ended_well)}", flush=True)
+                results += ended_well
     sys.exit(not all(results))
 
 
