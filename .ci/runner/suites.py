@@ -334,6 +334,8 @@ SUITES = (
         "compare",
         "the driver of `make compare`",
         tests={"compare": EVERY_TEST},
+        # It starts no node.
+        build=Build.DEBUG,
     ),
     # It checks bounds of real time, so it needs the optimised build, and runs alone.
     Suite(
