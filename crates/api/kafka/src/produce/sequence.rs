@@ -155,6 +155,18 @@ impl Windows {
         self.parts().filter(|part| part.sequence == tag).map(|part| part.record_count).sum()
     }
 
+    /// Whether a part of the newest batch may be forgotten although `newest`, another of its parts, is not. A shard forgets
+    /// its oldest batches first, so one that remembers an earlier batch proves that its range has lost nothing.
+    fn may_lack_part_of(&self, newest: &ProducerBatch) -> bool {
+        let forgotten_until = |window: &DescribeProducerResponse| match window.batches.first() {
+            None => window.forgotten_until_ms.max(self.unasked_until.0),
+            Some(oldest) if oldest.sequence == newest.sequence => self.unasked_until.0,
+            Some(_) => 0,
+        };
+        let mut times = self.shards.iter().map(|(.., window)| forgotten_until(window));
+        times.any(|until| until > 0 && until.saturating_add(PARTS_APART_MS) >= newest.arrived_ms)
+    }
+
     /// Where a batch stands that is in order.
     pub(super) fn start(&self, numbered: Numbered) -> Result<Start> {
         let written = self.shards.iter().filter_map(|(shard, range, window)| {
@@ -192,7 +204,7 @@ pub(super) fn judge(first: i32, count: u32, known: Option<Known>, windows: &Wind
     let forgotten =
         windows.shards.iter().map(|(.., window)| window.forgotten_until_ms).fold(windows.unasked_until.0, u64::max);
     let follows = first == last.end && records == last.count;
-    let may_be_forgotten = forgotten > 0 && forgotten.saturating_add(PARTS_APART_MS) >= newest.arrived_ms;
+    let may_be_forgotten = forgotten >= newest.arrived_ms || first == last.end && windows.may_lack_part_of(newest);
     let may_follow = first >= last.end && may_be_forgotten && !has_overtaken;
     if !start.written.is_empty() || follows || may_follow { Ok(start) } else { out_of_order() }
 }
@@ -263,6 +275,14 @@ mod tests {
         assert_eq!(holders(5, None, &half), Some(vec![]));
         half.shards[0].2.batches[0].arrived_ms += PARTS_APART_MS;
         assert_eq!(holders(5, None, &half), None, "no part can be that much older");
+    }
+
+    #[test]
+    fn a_recent_trim_does_not_excuse_a_predecessor_that_it_cannot_have_deleted() {
+        let recently_trimmed = |shards| Windows { unasked_until: UnixMillis(99), ..windows(shards, 99) };
+        assert_eq!(holders(10, None, &recently_trimmed(&[&[(0, 5, 5)], &[]])), None, "a whole batch is missing");
+        let half = recently_trimmed(&[&[(0, 5, 3), (5, 5, 2)], &[(0, 5, 2)]]);
+        assert_eq!(holders(10, None, &half), None, "the second shard remembers an earlier batch");
     }
 
     #[test]
