@@ -291,3 +291,25 @@ async fn an_object_that_lacks_batches_does_not_hide_those_of_an_overlapping_obje
         assert_eq!(read, [2, 4, 6, 8, 10, 12], "next to an object with {incomplete:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_from_before_a_cut_does_not_hide_the_object_of_that_cut() {
+    let bench = bench(8 << 20);
+    bench.put(0, 4, 10).await;
+    bench.put_batches(0, [2, 12].into_iter(), 10).await;
+    assert_eq!(bench.read_all(1..5).await, (even(2, 4), None));
+    bench.put(4, 12, 10).await;
+    assert_eq!(bench.read_all(5..13).await, (even(6, 12), None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_listing_does_not_separate_objects_that_overlap() {
+    let bench = bench(64 << 20);
+    for before in (0..126).step_by(2) {
+        bench.put(before, before + 2, 10).await;
+    }
+    // This is the last name in the first listing.
+    bench.put_batches(126, [132].into_iter(), 10).await;
+    bench.put(126, 134, 10).await;
+    assert_eq!(bench.read_all(1..135).await, (even(2, 134), None));
+}

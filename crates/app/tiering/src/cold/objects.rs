@@ -26,6 +26,8 @@ use crate::storage::{Storage, Storages};
 const REQUESTS_MAX: usize = 32;
 /// Names in one listing.
 const PAGE_NAMES: usize = 64;
+/// Objects that overlap may follow the last name of a listing, so a listing is continued before fewer names than this are left.
+const NAMES_LEFT_MIN: usize = 16;
 const PAGE_BYTES: usize = PAGE_NAMES * size_of::<Listed>();
 /// The memory for pages of names, and likewise that for tables.
 const INDEX_BYTES: usize = 4 * 1024 * 1024;
@@ -38,10 +40,17 @@ const BLOCK_BYTES_MIN: usize = 64 * 1024;
 /// The batches of a block.
 pub(super) type Batches = Vec<(BatchFacts, Bytes)>;
 
+/// The result of one listing.
+struct Page {
+    names: Vec<Listed>,
+    /// The records below this index were tiered before the listing began. Objects with later ones may be missing.
+    tiered_until: u64,
+}
+
 pub(super) struct Objects {
     requests: Requests,
     /// By the index after which the listing begins.
-    pages: Cache<(ShardKey, u64), Vec<Listed>>,
+    pages: Cache<(ShardKey, u64), Page>,
     tables: Cache<(ShardKey, TieredObject), Table>,
     /// By the first byte.
     blocks: Cache<(ShardKey, TieredObject, u64), Batches>,
@@ -89,18 +98,21 @@ impl Objects {
     /// The next objects that end after `index`, as far as a page in memory has them.
     fn known_after(&self, shard: ShardKey, index: u64) -> Option<Vec<Listed>> {
         let (_, page) = self.pages.ready_up_to(&(shard, index)).filter(|((of, _), _)| *of == shard)?;
-        let after = &page[page.partition_point(|listed| listed.object.next <= index)..];
-        after.iter().any(|listed| is_usable(listed, index)).then(|| after.to_vec())
+        let after = &page.names[page.names.partition_point(|listed| listed.object.next <= index)..];
+        let is_complete = index < page.tiered_until && (page.names.len() < PAGE_NAMES || after.len() >= NAMES_LEFT_MIN);
+        (is_complete && after.iter().any(|listed| is_usable(listed, index))).then(|| after.to_vec())
     }
 
-    /// The next objects that end after `index`. A listing without an object that has the index is soon made again.
-    async fn after(&self, shard: ShardKey, index: u64) -> Result<Vec<Listed>, ColdError> {
+    /// The next objects that end after the first of these tiered indexes. A listing without an object that has that index is
+    /// soon made again.
+    async fn after(&self, shard: ShardKey, indexes: &Range<u64>) -> Result<Vec<Listed>, ColdError> {
+        let index = indexes.start;
         if let Some(known) = self.known_after(shard, index) {
             return Ok(known);
         }
         self.pages.doubt(|key| *key == (shard, index));
-        let page = self.pages.get(&(shard, index), PAGE_BYTES, || self.requests.clone().page(shard, index)).await?;
-        Ok(page.to_vec())
+        let fetch = || self.requests.clone().page(shard, indexes.clone());
+        Ok(self.pages.get(&(shard, index), PAGE_BYTES, fetch).await?.names.clone())
     }
 
     /// The objects that have the first of these indexes: at least one.
@@ -109,7 +121,7 @@ impl Objects {
         shard: ShardKey,
         indexes: &Range<u64>,
     ) -> Result<Vec<TieredObject>, ColdError> {
-        let after = self.after(shard, indexes.start).await?;
+        let after = self.after(shard, indexes).await?;
         let usable = after.iter().filter(|listed| is_usable(listed, indexes.start));
         let usable: Vec<TieredObject> = usable.map(|listed| listed.object.clone()).collect();
         if !usable.is_empty() {
@@ -131,7 +143,7 @@ impl Objects {
     ) -> Result<TieredObject, ColdError> {
         let (mut low, mut high, mut probe, mut found) = (indexes.start, indexes.end, indexes.start, None);
         while low < high {
-            let after = self.after(shard, probe).await?;
+            let after = self.after(shard, &(probe..indexes.end)).await?;
             let older = after.partition_point(|listed| listed.object.arrived < time);
             let whole = after[older..].iter().find(|listed| is_usable(listed, after[older].object.next - 1));
             let reaching = whole.or(after.get(older)).map(|listed| listed.object.clone());
@@ -190,7 +202,7 @@ impl Objects {
 
     async fn fetch_ahead(&self, shard: ShardKey, mut indexes: Range<u64>, mut blocks: usize) -> Option<()> {
         while blocks > 0 && !indexes.is_empty() {
-            let after = self.after(shard, indexes.start).await.ok()?;
+            let after = self.after(shard, &indexes).await.ok()?;
             let mut usable = after.iter().skip_while(|listed| !is_usable(listed, indexes.start));
             let object = &usable.next()?.object;
             // Small objects have a block each, so their tables have to be fetched ahead as well.
@@ -227,9 +239,10 @@ fn block_bytes(block: &Block) -> usize {
 }
 
 impl Requests {
-    async fn page(self, shard: ShardKey, index: u64) -> Result<Vec<Listed>, ColdError> {
+    async fn page(self, shard: ShardKey, indexes: Range<u64>) -> Result<Page, ColdError> {
         let _permit = self.permits.acquire().await;
-        self.ask(self.storage()?.objects.page_after(shard, index, PAGE_NAMES)).await
+        let names = self.ask(self.storage()?.objects.page_after(shard, indexes.start, PAGE_NAMES)).await?;
+        Ok(Page { names, tiered_until: indexes.end })
     }
 
     async fn table(self, shard: ShardKey, object: TieredObject) -> Result<Table, ColdError> {
