@@ -79,6 +79,38 @@ struct Progress {
     records_before: u64,
 }
 
+impl Progress {
+    fn after(object: &TieredObject) -> Progress {
+        Progress { index: object.next, records_before: object.records_before + object.records }
+    }
+}
+
+impl TieredRead {
+    /// Adds the batches from the index `from` on that only `other` contains. If there are any, the read ends with `other` at
+    /// the latest, which bounds its size.
+    fn complete_with(&mut self, from: u64, other: &TieredObject, batches: Vec<(StoredBatch, usize)>) {
+        let is_lacking = |index: u64| {
+            (from..self.next.index).contains(&index)
+                && self.batches.binary_search_by_key(&index, |(stored, _)| stored.index).is_err()
+        };
+        // The copies let the rest of the other object be freed.
+        let copy = |(stored, records): (StoredBatch, usize)| {
+            (StoredBatch { batch: Bytes::copy_from_slice(&stored.batch), ..stored }, records)
+        };
+        let lacking = Vec::from_iter(batches.into_iter().filter(|(stored, _)| is_lacking(stored.index)).map(copy));
+        if lacking.is_empty() {
+            return;
+        }
+        if other.next < self.next.index {
+            self.next = Progress::after(other);
+        }
+        self.batches.extend(lacking);
+        self.batches.retain(|(stored, _)| stored.index < self.next.index);
+        self.batches.sort_by_key(|(stored, _)| stored.index);
+        self.records = self.batches.iter().map(|(_, records)| *records as u64).sum();
+    }
+}
+
 fn is_whole(listed: &Listed, index: u64) -> bool {
     listed.object.first <= index && listed.bytes == listed.object.bytes
 }
@@ -189,10 +221,15 @@ impl TieredPart {
         let (mut having, later): (Vec<TieredObject>, Vec<TieredObject>) = after.partition(|it| it.first <= at.index);
         // Those that reach further are what the shard has used. One that ends beyond the part is the last choice.
         having.sort_by_key(|it| (it.next > self.next_index, std::cmp::Reverse(it.next)));
-        let bytes = having.iter().map(|object| object.bytes as usize).max().unwrap_or(0);
-        let memory = memory.reserve(bytes.saturating_add(bytes.min(LOAD_BYTES_MAX))).await;
+        let reach = having.iter().map(|object| object.next).max().unwrap_or(0);
+        let overlapping = || having.iter().chain(later.iter().filter(|object| object.first < reach));
+        let bytes = overlapping().map(|object| object.bytes as usize).max().unwrap_or(0);
+        // A second object is in memory together with the batches that are copied from it.
+        let copies = if overlapping().count() > 1 { 3 } else { 1 };
+        let memory = memory.reserve(bytes.saturating_mul(copies).saturating_add(bytes.min(LOAD_BYTES_MAX))).await;
         let mut best = None;
-        for object in having {
+        let mut untried = having.into_iter();
+        for object in untried.by_ref() {
             let (batches, damage) = batches(&object, content_or_damage(objects.get_whole(shard, &object).await)?);
             if damage.is_none() {
                 best = Some((object, batches, None));
@@ -200,19 +237,22 @@ impl TieredPart {
             }
             best.get_or_insert((object, batches, damage));
         }
-        if let Some((object, mut batches, damage)) = best {
-            batches.retain(|(stored, _)| (at.index..self.next_index).contains(&stored.index));
+        if let Some((object, mut found, damage)) = best {
+            found.retain(|(stored, _)| (at.index..self.next_index).contains(&stored.index));
             let TieredObject { records, bytes, .. } = object;
-            let next = Progress { index: object.next, records_before: object.records_before + records };
-            return Ok(TieredRead {
-                name: objects.name(shard, &object),
-                next,
-                records,
-                bytes,
-                batches,
-                damage,
-                memory,
-            });
+            let name = objects.name(shard, &object);
+            let next = Progress::after(&object);
+            let mut read = TieredRead { name, next, records, bytes, batches: found, damage, memory };
+            // An object lacks the batches that a replica of release 0.3.0 has wrongly rejected, and another may have them.
+            for other in untried.chain(later).filter(|other| other.next <= self.next_index) {
+                if read.damage.is_none()
+                    && other.first < read.next.index
+                    && let (found, None) = batches(&other, content_or_damage(objects.get_whole(shard, &other).await)?)
+                {
+                    read.complete_with(at.index, &other, found);
+                }
+            }
+            return Ok(read);
         }
         let abandoned: u64 = self.gaps.iter().map(|gap| gap.records).sum();
         let end = Progress { index: self.next_index, records_before: self.records_before + self.records + abandoned };
@@ -258,5 +298,47 @@ fn batches(object: &TieredObject, content: Result<Bytes, String>) -> (Vec<(Store
     match decoded() {
         Ok(batches) => (batches, None),
         Err(what) => (crate::records::salvage(object.first..object.next, &content), Some(what)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt;
+    use thalweg_types::{BatchBuilder, Record, ShardId, StreamId};
+
+    use super::*;
+    use crate::tiered::{BatchFacts, TieredWriter};
+
+    const SHARD: ShardKey = (StreamId(1), ShardId(0));
+
+    /// The indexes that a restore reads. Each object is given as the index before it and the indexes of its batches.
+    async fn restored(stored: &[(u64, &[u64])]) -> Vec<u64> {
+        let store = Store::in_memory();
+        let mut names = Vec::new();
+        for (before, indexes) in stored {
+            let mut writer = TieredWriter::after(BatchFacts { index: *before, ..BatchFacts::default() });
+            for index in indexes.iter().copied() {
+                let mut builder = BatchBuilder::with_capacity(0);
+                builder.push(&Record::new("key", "value")).unwrap();
+                let batch = builder.finish().unwrap().bytes().clone();
+                writer.push(&StoredBatch { index, arrived: UnixMillis(index), batch }).unwrap();
+            }
+            let (object, content) = writer.finish();
+            TierStore::new(store.clone(), "c").put(SHARD, &object, content).await.unwrap();
+            names.push(object);
+        }
+        let part = TieredPart::between("c", 1, 0, names.iter().max().unwrap(), 0, &[]);
+        let memory = Memory::of_command();
+        let reads = part.read_from(&store, &memory, SHARD, 0);
+        let indexes = |read: TieredRead| Vec::from_iter(read.batches.iter().map(|(stored, _)| stored.index));
+        reads.map_ok(indexes).try_concat().await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_object_that_lacks_batches_is_completed_from_those_that_overlap_it() {
+        for incomplete in [&[6][..], &[1, 2, 6], &[2, 5], &[2], &[1, 2, 3, 4, 6]] {
+            let read = restored(&[(0, &[1, 2]), (2, &[3, 4]), (4, &[5, 6]), (0, incomplete)]).await;
+            assert_eq!(read, [1, 2, 3, 4, 5, 6], "next to an object with {incomplete:?}");
+        }
     }
 }
