@@ -11,6 +11,8 @@ use thalweg_controller::ClusterImage;
 use thalweg_types::{KeyVersion, NodeId};
 use tokio::time::Instant;
 
+use super::roll_call::RollCall;
+
 /// How long the peers have to report their keys, for example to a new leader of the controller.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 
@@ -64,7 +66,7 @@ fn holds(image: &ClusterImage, node: NodeId, key: &KeyVersion) -> bool {
 
 /// Since when all peers have responded, and none of them holds a missing key.
 #[derive(Debug, Default)]
-pub(crate) struct KeyWait(Option<Instant>);
+pub(crate) struct KeyWait(RollCall);
 
 impl KeyWait {
     /// Returns the missing key if the node still has to wait for it.
@@ -75,8 +77,8 @@ impl KeyWait {
         now: Instant,
     ) -> Option<MissingKey> {
         let is_unheld = !has_silent_peer && missing.as_ref().is_some_and(|missing| missing.holder.is_none());
-        self.0 = is_unheld.then(|| self.0.unwrap_or(now));
-        missing.filter(|_| self.0.is_none_or(|since| now < since + REPORT_WAIT))
+        let unheld_for = self.0.check(!is_unheld, now);
+        missing.filter(|_| unheld_for < REPORT_WAIT)
     }
 }
 
