@@ -44,9 +44,11 @@ pub use read_ahead::{ReadAhead, Reread};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
 pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable};
+pub use thalweg_proto::permit::ADMINISTER;
 pub use uncompacted::UncompactedTail;
 pub use video::index_video;
 
+pub use crate::admin::problems::successor_of;
 pub use crate::queue::time_limit::exclude_startup;
 pub use crate::routing::nearby::with_nearby_reads;
 pub use crate::shard::tail::omitting_records;

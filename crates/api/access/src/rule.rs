@@ -14,13 +14,11 @@ use std::sync::Arc;
 
 use thalweg_catalog::AccessKey;
 use thalweg_proto::credentials::is_derived;
+pub use thalweg_proto::permit::ADMINISTER;
 use thalweg_types::StreamName;
 
 use crate::OneOf;
 use crate::policy::{Policy, PolicyContext, PolicyDecision, matches};
-
-/// The action that stands for everything about nodes, access keys, events and the account's limits.
-pub const ADMINISTER: &str = "AdministerCluster";
 
 /// The action of choosing where the nodes send the records of a stream, with the credentials of the cluster.
 pub const USE_PLACE: &str = "UsePlace";

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::str::FromStr;
 
 use thalweg_aws_protocol::arn::{ResourceArn, StreamArn};
+use thalweg_client::internal::successor_of;
 use thalweg_client::{HashKey, NodeDescription, NodeId, NodeState, ShardId, StreamName};
 use thalweg_types::{HashKeyError, ShardIdError, trim_invisible, visible};
 
@@ -117,10 +118,7 @@ impl NodeArg {
             }
         };
         let meant: Vec<&NodeDescription> = nodes.iter().filter(is_meant).collect();
-        let is_replaced = |node: &NodeDescription| {
-            !node.connected && meant.iter().any(|other| other.connected && other.peer_address == node.peer_address)
-        };
-        meant.iter().filter(|node| !is_replaced(node)).map(|node| node.id).collect()
+        meant.iter().filter(|node| successor_of(node, meant.iter().copied()).is_none()).map(|node| node.id).collect()
     }
 }
 

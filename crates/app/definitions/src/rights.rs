@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_aws_protocol::Operation;
 use thalweg_client::AccessKey;
+pub use thalweg_client::internal::ADMINISTER;
 use thalweg_types::trim_invisible;
-
-/// The action that `admin` stands for. No pattern includes it.
-pub const ADMINISTER: &str = "AdministerCluster";
 
 /// The actions of a key, with administration kept apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

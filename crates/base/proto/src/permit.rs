@@ -11,6 +11,9 @@ use thalweg_types::{StreamId, UnixMillis};
 
 use crate::errors::{Reason, WireError};
 
+/// The action that stands for everything about nodes, access keys, events and the account's limits. No pattern includes it.
+pub const ADMINISTER: &str = "AdministerCluster";
+
 /// Stands for the problem of a job, which may quote a record, if the caller may not read its stream.
 pub const PROBLEM_HIDDEN: &str =
     "its last attempt failed; to see the error, use an access key that is allowed to read the stream";

@@ -17,7 +17,7 @@ pub mod groups;
 pub mod history;
 mod kcl;
 pub mod ownership;
-mod problems;
+pub(crate) mod problems;
 pub mod queues;
 pub mod quotas;
 pub mod readers;

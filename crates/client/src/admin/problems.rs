@@ -63,11 +63,17 @@ fn reported_by(node: &NodeDescription) -> impl Iterator<Item = String> {
     node.problems.iter().map(|problem| format!("node {}: {problem}", node.id))
 }
 
+/// The node that runs at the peer address of a node that is out of contact, as after the replacement of a disk.
+pub fn successor_of<'n>(
+    node: &NodeDescription,
+    nodes: impl IntoIterator<Item = &'n NodeDescription>,
+) -> Option<&'n NodeDescription> {
+    nodes.into_iter().find(|other| !node.connected && other.connected && other.peer_address == node.peer_address)
+}
+
 fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<String> {
     let NodeDescription { id, state, connected, .. } = node;
-    let successor =
-        successors.iter().find(|other| !connected && other.connected && other.peer_address == node.peer_address);
-    if let Some(successor) = successor {
+    if let Some(successor) = successor_of(node, successors) {
         return (node.replica_count > 0 || node.controller_voter).then(|| {
             format!(
                 "node {id} has been replaced by node {} at the same address. The cluster rebuilds its replicas and \
@@ -82,7 +88,8 @@ fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<Str
         }
         (NodeState::Dead, _) => Some(format!(
             "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes. \
-             Restart the node or, if its disk is lost, run `thalweg admin remove {id}`"
+             Restart the node or, if its disk is lost, run `thalweg admin remove {id}`. If a shard is being repaired or \
+             its replicas disagree, it waits for the node; then run `thalweg admin drain --no-wait {id}` before the removal"
         )),
         (_, false) => Some(format!(
             "node {id} is out of contact. Check that it is running and that its peer port is reachable, and do not \

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use thalweg_proto::peer::{self, TenantProblem};
-use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::permit::{ADMINISTER, CallerPermit, Shown};
 use thalweg_proto::v1::NodeProblem;
 pub use thalweg_proto::v1::ProblemTopic as Topic;
 use thalweg_types::{KeyFingerprint, NodeId, StreamId, StreamName};
@@ -18,9 +18,6 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::NodeProblems;
-
-/// The action of callers who may administer the cluster.
-const ADMINISTER: &str = "AdministerCluster";
 
 /// An error of which not every caller may see everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
