@@ -89,8 +89,10 @@ impl Findings {
     pub(crate) fn of(&self, stream: &StreamDefinition, shard: ShardId) -> Replicas {
         let unchecked = Replicas { warning: Some(ReplicaWarning::Unchecked), ..Replicas::default() };
         let Some(findings) = &self.0 else { return unchecked };
-        // Any replica can report a disagreement or a repair. One node that is down must not cause warnings.
-        let may_all_be_silent = findings.unanswered.failed.len() >= stream.replication.max(2) as usize;
+        // Any replica can report a disagreement or a repair, so one node that is down must not cause warnings. Until the
+        // upgrade is final, however, that node may be the only one that knows of hidden records.
+        let witnesses = if findings.awaits_upgrade { 1 } else { stream.replication.max(2) as usize };
+        let may_all_be_silent = findings.unanswered.failed.len() >= witnesses;
         match findings.shards.get(&(stream.id, shard)) {
             Some(found) => Replicas::of(found),
             None if may_all_be_silent => unchecked,

@@ -87,6 +87,17 @@ fn only_the_silence_of_all_replicas_causes_a_warning() {
     assert_eq!([warning(3, 0), warning(0, 2), warning(0, 3)], [None, None, Some(ReplicaWarning::Unchecked)]);
 }
 
+#[test]
+fn until_the_upgrade_is_final_the_silence_of_one_node_causes_a_warning() {
+    let stream = StreamDefinition { replication: 3, ..topic(0..1).definition };
+    let warning = |failed: u64| {
+        let mut found = agreement::Findings { awaits_upgrade: true, ..agreement::Findings::default() };
+        found.unanswered.failed = (0..failed).map(|node| (NodeId(node), String::new())).collect();
+        Findings(Some(found)).of(&stream, ShardId(0)).warning
+    };
+    assert_eq!([0, 1].map(warning), [None, Some(ReplicaWarning::Unchecked)]);
+}
+
 #[tokio::test]
 async fn each_repair_has_the_objects_from_its_first_record_on_copied_again_once() {
     let mut folder = Folder::new(Store::in_memory()).await;

@@ -13,7 +13,12 @@ pub fn encoded_len(message: &impl prost::Message) -> usize {
 /// The stream and shard that a message names.
 pub fn shard_ref(message: Option<&v1::ShardRef>) -> Result<(StreamId, ShardId), WireError> {
     let shard = message.ok_or_else(|| invalid("`shard` is missing: specify a stream id and a shard number"))?;
-    Ok((StreamId(shard.stream_id), ShardId(shard.shard)))
+    Ok(from_shard_ref(*shard))
+}
+
+/// The same for a message that is present.
+pub fn from_shard_ref(shard: v1::ShardRef) -> (StreamId, ShardId) {
+    (StreamId(shard.stream_id), ShardId(shard.shard))
 }
 
 /// The incarnation that a request names; `None` if it names none.

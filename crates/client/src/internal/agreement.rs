@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use thalweg_proto::convert::{from_shard_ref, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError, is_unknown_method};
 use thalweg_proto::v1::{
     AcknowledgeGapRequest, CompareReplicasRequest, CompareReplicasResponse, ListFindingsRequest, ListFindingsResponse,
@@ -79,6 +80,8 @@ pub struct Unanswered {
 pub struct Findings {
     /// Only the shards with findings.
     pub shards: BTreeMap<(StreamId, ShardId), ShardFindings>,
+    /// Whether the cluster is below feature level 7, so that only a replica itself knows whether it hides records.
+    pub awaits_upgrade: bool,
     /// The nodes that may know more.
     pub unanswered: Unanswered,
 }
@@ -110,7 +113,7 @@ impl Compared {
         self.awaits_upgrade |= page.awaits_upgrade;
         keep_decisive(&mut self.catalog, page.catalog);
         for shard in page.shards {
-            let known = self.shards.entry(key(shard.shard)).or_default();
+            let known = self.shards.entry(from_shard_ref(shard.shard.unwrap_or_default())).or_default();
             known.stream_name = shard.stream_name;
             keep_decisive(&mut known.comparison, shard.comparison);
         }
@@ -118,7 +121,7 @@ impl Compared {
 
     fn shards_without_leader(&self) -> Vec<ShardRef> {
         let leaderless = self.shards.iter().filter(|(_, shard)| shard.comparison.is_none());
-        let shards = leaderless.map(|((stream, shard), _)| ShardRef { stream_id: stream.0, shard: shard.0 });
+        let shards = leaderless.map(|((stream, shard), _)| to_shard_ref(*stream, *shard));
         shards.take(REPEATED_SHARDS_MAX).collect()
     }
 }
@@ -128,11 +131,6 @@ fn keep_decisive(known: &mut Option<ReplicaComparison>, new: Option<ReplicaCompa
     *known = known.take().into_iter().chain(new).min_by_key(|comparison| {
         (comparison.disagreement.is_none(), !comparison.error.is_empty(), comparison.uncompared_node_ids.len())
     });
-}
-
-fn key(shard: Option<ShardRef>) -> (StreamId, ShardId) {
-    let shard = shard.unwrap_or_default();
-    (StreamId(shard.stream_id), ShardId(shard.shard))
 }
 
 /// The findings for the shards of one stream, or of all. It compares nothing. Fails only if no node describes the cluster,
@@ -147,13 +145,14 @@ pub async fn findings(client: &Client, stream: Option<&StreamName>) -> Result<Fi
     let deadline = Instant::now() + FINDINGS_TIMEOUT;
     let next = |page: &ListFindingsResponse| page.next_after;
     let (pages, unanswered) = ask_all(client, &nodes, deadline, ask, next).await?;
+    let awaits_upgrade = !unanswered.outdated.is_empty() || pages.iter().any(|(_, page)| page.awaits_upgrade);
     let mut shards = BTreeMap::<_, ShardFindings>::new();
     for (node, page) in pages {
         for replica in page.replicas {
-            shards.entry(key(replica.shard)).or_default().add(node, replica);
+            shards.entry(from_shard_ref(replica.shard.unwrap_or_default())).or_default().add(node, replica);
         }
     }
-    Ok(Findings { shards, unanswered })
+    Ok(Findings { shards, awaits_upgrade, unanswered })
 }
 
 /// Compares the replicas of the catalog and of all shards that the caller may list, for at most `timeout`. Fails like

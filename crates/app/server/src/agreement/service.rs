@@ -10,14 +10,14 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use thalweg_access::ADMINISTER;
 use thalweg_catalog::FeatureLevel;
-use thalweg_proto::convert::{stream_name, to_shard_ref};
+use thalweg_proto::convert::{from_shard_ref, stream_name, to_shard_ref};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError, not_upgraded};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::agreement_service_server::AgreementService;
 use thalweg_proto::v1::{
     AcknowledgeGapRequest, AcknowledgeGapResponse, CompareReplicasRequest, CompareReplicasResponse,
     ListFindingsRequest, ListFindingsResponse, ReconcileReplicasRequest, ReconcileReplicasResponse, ReplicaComparison,
-    ShardComparison, ShardRef,
+    ShardComparison,
 };
 use thalweg_shard::Replica;
 use thalweg_shard::agreement::AgreementError;
@@ -35,10 +35,6 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(15);
 
 type Answer<T> = Result<Response<T>, Status>;
 
-fn key_of(shard: ShardRef) -> (StreamId, ShardId) {
-    (StreamId(shard.stream_id), ShardId(shard.shard))
-}
-
 impl Agreement {
     fn is_upgraded(&self) -> bool {
         self.lookup.catalog.borrow().feature_level() >= FeatureLevel::AGREEMENT
@@ -47,10 +43,10 @@ impl Agreement {
     /// The replicas that a request asks for and that its caller may list, in the order of the pages.
     fn selected(&self, request: &CompareReplicasRequest, permit: &CallerPermit) -> Vec<Arc<Replica>> {
         let catalog = self.lookup.catalog.borrow().clone();
-        let named = BTreeSet::from_iter(request.shards.iter().copied().map(key_of));
+        let named = BTreeSet::from_iter(request.shards.iter().copied().map(from_shard_ref));
         let mut replicas = BTreeMap::from_iter(self.host.replicas().into_iter().map(|it| (shard_key(&it), it)));
         replicas.retain(|key, _| {
-            Some(*key) > request.after.map(key_of)
+            Some(*key) > request.after.map(from_shard_ref)
                 && (named.is_empty() || named.contains(key))
                 && catalog.stream_by_id(key.0).is_some_and(|stream| stream.serves())
                 && permit.covers(Shown::Stream(key.0))
@@ -122,7 +118,8 @@ impl AgreementService for Agreement {
         };
         let is_shown = |stream: StreamId| only.map_or_else(|| permit.covers(Shown::Stream(stream)), |id| id == stream);
         let mut replicas = self.findings();
-        replicas.retain(|it| it.shard.map(key_of) > request.after.map(key_of) && is_shown(stream_id(it)));
+        replicas
+            .retain(|it| it.shard.map(from_shard_ref) > request.after.map(from_shard_ref) && is_shown(stream_id(it)));
         let has_more = replicas.len() > FINDINGS_PER_PAGE;
         replicas.truncate(FINDINGS_PER_PAGE);
         if permit.covers(Shown::Action(ADMINISTER, None)) {
@@ -131,7 +128,7 @@ impl AgreementService for Agreement {
             replicas.iter_mut().filter_map(|replica| replica.gap.as_mut()).for_each(|gap| gap.readers.clear());
         }
         let next_after = replicas.last().filter(|_| has_more).and_then(|last| last.shard);
-        Ok(Response::new(ListFindingsResponse { replicas, next_after }))
+        Ok(Response::new(ListFindingsResponse { replicas, next_after, awaits_upgrade: !self.is_upgraded() }))
     }
 
     async fn compare_replicas(&self, request: Request<CompareReplicasRequest>) -> Answer<CompareReplicasResponse> {
