@@ -11,7 +11,8 @@
 //! [`schedule`] says so. [`repair`] is the only code that changes which entries readers see, and no write passes through it.
 //!
 //! Holds: nothing is discarded by vote, because the minority may be right. A record that any replica serves survives a
-//! repair, unless it was deleted or the shard has it twice.
+//! repair, unless it was deleted or the shard has it twice. The exception is a shard whose replicas have tiered different
+//! parts of the log: it is reconciled only for an operator, and loses the records there that no object contains.
 
 mod check;
 mod record;

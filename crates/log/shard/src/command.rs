@@ -1,8 +1,8 @@
 //! The commands in a shard's log, as the head of a Raft entry encodes them. Version 1.
 //!
 //! Little endian. The body of an append is its record batch, byte for byte as it came, that of `Base` its base
-//! batch, that of `Tables` its writes, and that of `Reconcile` a large saved state. The other commands have none, so that a full disk takes them. In an encrypted
-//! stream, the batches are wrapped in envelopes.
+//! batch, that of `Tables` its writes, and that of `Reconcile` a large saved state. The other commands have none, so
+//! that a full disk takes them. In an encrypted stream, the batches are wrapped in envelopes.
 //!
 //! ```text
 //!  0  version u8 = 1      4  record count u32     16  append:  [producer u128 │ sequence u64 [│ previous u64]]

@@ -409,6 +409,11 @@ impl Replica {
         self.group.entries_behind() == Some(0)
     }
 
+    /// Whether a node is this one, or responds to it.
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        node == self.node_id() || self.groups.peers_up().borrow().contains(&node)
+    }
+
     /// Tells the group whether this replica is fit to lead.
     pub(crate) fn check_fitness(&self) {
         self.appender.check_fitness();

@@ -96,7 +96,7 @@ fn judge(mut comparison: Comparison, leader: NodeId, known: Option<Disagreement>
     comparison.digests.retain(|node, _| !uncompared.contains(node));
     let is_uncompared = |node: &u64| uncompared.contains(&NodeId(*node));
     let known = known.filter(|known| known.sides.iter().flat_map(|side| &side.node_ids).any(is_uncompared));
-    let found = Dispute { index: comparison.index, parts: comparison.differing_parts(), sides: comparison.sides() };
+    let found = Dispute::of(&comparison);
     ReplicaComparison {
         disagreement: if found.parts.is_empty() { known } else { Some(to_disagreement(found)) },
         uncompared_node_ids: uncompared.iter().map(|node| node.0).collect(),

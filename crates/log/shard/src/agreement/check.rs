@@ -18,11 +18,20 @@ use crate::state::STANDING_PART;
 const DISPUTED: &str = "the replicas of the shard disagree; `thalweg status` shows the remedy";
 const UNREPAIRED: &str =
     "a replica may hide records until the shard is repaired, which follows the upgrade of all nodes";
+const UNHEARD: &str = "the shard awaits its repair, and a replica that may hide records is down; start its node, or \
+                       give the node up with `thalweg admin drain --no-wait` if it is lost";
+
+impl Dispute {
+    /// The differences in a comparison. It has no parts if the replicas agree.
+    pub fn of(comparison: &Comparison) -> Dispute {
+        Dispute { index: comparison.index, parts: comparison.differing_parts(), sides: comparison.sides() }
+    }
+}
 
 /// What a comparison changes about the known dispute.
 fn change_by(comparison: &Comparison, known: Option<&Dispute>) -> Option<AgreementChange> {
     let is_unheard = |known: &Dispute| known.sides.iter().flatten().any(|node| comparison.unanswered.contains(node));
-    let found = Dispute { index: comparison.index, parts: comparison.differing_parts(), sides: comparison.sides() };
+    let found = Dispute::of(comparison);
     match known {
         Some(known) if is_unheard(known) || (&known.parts, &known.sides) == (&found.parts, &found.sides) => None,
         Some(_) if found.parts.is_empty() => Some(AgreementChange::Settle),
@@ -105,6 +114,9 @@ impl Replica {
             None if self.state().may_hide_records() => UNREPAIRED,
             // Removing the entries that a follower hides would remove the only evidence of its gap.
             None if findings.awaits_repair && self.group().has_voter(Fitness::OldRecordsUnreadable) => UNREPAIRED,
+            None if findings.awaits_repair && !self.lasting_voters().into_iter().all(|node| self.is_up(node)) => {
+                UNHEARD
+            }
             None if can_compare && self.agreement_keeper.agreed_through() < index => {
                 "most replicas of the shard could not be compared"
             }

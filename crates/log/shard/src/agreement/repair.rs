@@ -78,6 +78,11 @@ fn failed(cause: impl ToString) -> AgreementError {
     AgreementError::Failed(cause.to_string())
 }
 
+/// The first index that all replicas have in their logs.
+fn latest_start(states: &States) -> u64 {
+    states.values().map(|(state, _)| state.extent().local_first()).max().unwrap_or(1)
+}
+
 /// The replicas that have tiered furthest, and those that may serve records which their objects lack, if there are any.
 fn tiering_sides(states: &States) -> Option<Vec<Vec<NodeId>>> {
     let first_of = |state: &ReplicatedState| state.extent().local_first();
@@ -233,7 +238,7 @@ impl Replica {
         through: u64,
     ) -> Result<(), AgreementError> {
         let all = || states.values().map(|(state, _)| state);
-        let first = all().map(|state| state.extent().local_first()).max().unwrap_or(1);
+        let first = latest_start(states);
         // An audit that a trim has overtaken would take the trimmed predecessors for missing.
         scan.take_if(|scan| scan.next < first);
         if scan.is_none() && all().any(|state| state.last_rejected(through) >= Some(first)) {
@@ -259,8 +264,7 @@ impl Replica {
     }
 
     fn finish(&self, scan: Scan<'_>, states: &States, continued: BTreeMap<Partition, u64>) -> Verdicts {
-        let first = states.values().map(|(state, _)| state.extent().local_first()).max().unwrap_or(1);
-        scan.audit.finish(first, self.spec().dropped_until.unwrap_or_default(), continued)
+        scan.audit.finish(latest_start(states), self.spec().dropped_until.unwrap_or_default(), continued)
     }
 
     /// The applied commands from an index on, whether the state accepts them or not.

@@ -47,6 +47,7 @@ impl Window {
         }
         if index < self.from || self.batches.last().is_none_or(|(last, _)| last.facts.index < index) {
             let page = data_from(replica, index, self.page_bytes).await?;
+            replica.check_complete()?;
             let memory = |entry: &DataEntry| {
                 let envelope_bytes = if is_encrypted(&entry.batch) { entry.batch.len() } else { 0 };
                 envelope_bytes

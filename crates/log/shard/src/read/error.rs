@@ -44,6 +44,12 @@ pub enum ReadError {
     /// The reader requires newer records than this follower can promise.
     #[error("this replica lags or has no contact with its leader: read from the leader")]
     Lagging,
+    /// The leader may hide records, and waits for a fitter replica to take over.
+    #[error("the shard's leader may lack records, and is handing over to node {successor}; try again")]
+    HandingOver {
+        /// The node of that replica.
+        successor: NodeId,
+    },
     /// Records must not be removed from the log now, because a replica may hide some of them.
     #[error("on hold: {0}")]
     Held(#[from] AgreementError),

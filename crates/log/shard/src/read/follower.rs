@@ -1,7 +1,8 @@
 //! The conditions under which a follower serves the readers of its zone in place of the leader.
 //!
 //! Holds: a deferred read returns every record that the leader would have returned. A tail may be slightly behind the
-//! leader, and ends when its replica is no longer current.
+//! leader, and ends when its replica is no longer current. A replica that may hide records serves readers only if no fitter
+//! voter is running.
 
 use std::time::Duration;
 
@@ -23,6 +24,20 @@ impl Replica {
 
     fn is_incomplete_follower(&self) -> bool {
         self.state().may_hide_records() && !self.is_leading()
+    }
+
+    /// Fails if this replica may hide records, and another one can serve the reader now or after a handover.
+    pub(crate) fn check_complete(&self) -> Result<(), ReadError> {
+        if !(self.state().awaits_repair() && self.state().may_hide_records()) {
+            return Ok(());
+        }
+        // The next sweep would be too late for an entry that has just been rejected.
+        self.check_fitness();
+        match self.group().successors().first() {
+            None => Ok(()),
+            Some(successor) if self.is_leading() => Err(ReadError::HandingOver { successor: *successor }),
+            Some(_) => Err(self.not_leader()),
+        }
     }
 
     /// The index that another replica must apply to serve a read from `from`; `None` if no whole batch is unread.

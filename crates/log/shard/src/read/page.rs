@@ -80,6 +80,8 @@ pub(crate) async fn read_page(
     if matches!(&data.entries[..], [only] if is_read(&only.facts)) {
         data = batches_from(replica, data.next_index, max_bytes, kinds).await?;
     }
+    // After the read, so that the check covers every entry that the page has skipped.
+    replica.check_complete()?;
     let skip_of = |facts: &EntryFacts| if facts.index == from.index { from.skip_records } else { 0 };
     let mut batches = Vec::with_capacity(data.entries.len());
     for entry in data.entries.into_iter().filter(|entry| skip_of(&entry.facts) < entry.facts.record_count) {

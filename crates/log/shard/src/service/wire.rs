@@ -133,7 +133,8 @@ fn read_reason(error: &ReadError) -> Reason {
         ReadError::NotLeader { .. } | ReadError::Gone => Reason::NotLeader,
         ReadError::Subscription(error) => subscription_reason(error),
         ReadError::Unavailable { .. } | ReadError::Lagging | ReadError::Io { .. } => Reason::Unavailable,
-        ReadError::Held(_) | ReadError::Cold(ColdError::Unavailable(_)) => Reason::Unavailable,
+        ReadError::Held(_) | ReadError::HandingOver { .. } => Reason::Unavailable,
+        ReadError::Cold(ColdError::Unavailable(_)) => Reason::Unavailable,
         ReadError::Corrupt { .. } | ReadError::Cold(ColdError::Damaged { .. }) => Reason::CorruptData,
         ReadError::Key { .. } => Reason::KeyUnavailable,
     }

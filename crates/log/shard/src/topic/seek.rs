@@ -68,6 +68,7 @@ impl Replica {
                 log: *self.state().topic_readers().log.lock().get_or_insert_with(|| self.node().batches.new_log()),
             })
         });
+        self.check_complete()?;
         let view = view.ok_or_else(ReadError::base_awaited)?;
         self.applied_changes()
             .wait_for(|applied| *applied + 1 >= view.end_index() && *applied >= view.bases.last_index())

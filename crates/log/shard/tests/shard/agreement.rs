@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_shard::agreement::{AgreementError, CopyOutcome, RecordCopy};
 use thalweg_shard::command::{EntryFacts, Numbering, ProducerTag, ShardCommand};
-use thalweg_shard::read::{ReadError, ReadPosition};
+use thalweg_shard::read::{Page, ReadError, ReadPosition};
 use thalweg_shard::state::TierChange;
 use thalweg_shard::{ChangeError, Options, Replica, ShardHost};
 use thalweg_storage::LogEntry;
@@ -30,10 +31,15 @@ async fn until<F: Future<Output = bool>>(what: &str, holds: impl Fn() -> F) {
     tokio::time::timeout(PATIENCE, polling).await.unwrap_or_else(|_| panic!("never happened: {what}"));
 }
 
+async fn first_page(replica: &Arc<Replica>) -> Result<Page, ReadError> {
+    replica.read(ReadPosition::at(0), 1 << 20, Duration::ZERO).await
+}
+
 async fn all_serve(cluster: &Cluster, expected: &[&str]) {
     for node in 1..=3 {
         let replica = cluster.replica(node, 1).await;
-        until(&format!("node {node} serves {expected:?}"), || async { all_payloads(&replica).await == expected }).await;
+        let serves = || async { first_page(&replica).await.is_ok_and(|page| payloads(&page) == expected) };
+        until(&format!("node {node} serves {expected:?}"), serves).await;
     }
 }
 
@@ -46,6 +52,15 @@ fn reopen(cluster: &mut Cluster, node: usize) {
     let node = &mut cluster.nodes[node - 1];
     node.host = ShardHost::new(node.groups.clone(), Arc::new(cluster.clock.clone()), options());
     node.host.set_feature_level(FeatureLevel::CURRENT);
+}
+
+/// A stopped node of these tests still answers pings on its open connections, so its peers have to drop them.
+async fn take_down(cluster: &Cluster, id: u64) {
+    cluster.stop(id).await;
+    for node in &cluster.nodes {
+        node.groups.remove_peer(NodeId(id));
+        until("the node is down", || async { !node.groups.peers_up().borrow().contains(&NodeId(id)) }).await;
+    }
 }
 
 fn pipelined(sequence: u64) -> ProducerTag {
@@ -114,8 +129,13 @@ async fn until_the_upgrade_is_final_a_leader_proposes_no_pipelined_entry() {
     set_level(&cluster, BEFORE);
     cluster.apply(&[spec(1, &[1, 2, 3])]);
     let leader = cluster.leader(1).await;
-    let appends = (1..=6).map(|sequence| leader.append(batch(&["v"]), Some(pipelined(sequence)), PATIENCE));
-    futures::future::try_join_all(appends).await.unwrap();
+    let send = |sequence| leader.append(batch(&["v"]), Some(pipelined(sequence)), PATIENCE);
+    // A batch waits only briefly for its predecessors, so a slow machine refuses some, and their sender retries.
+    for (sequence, outcome) in (1..).zip(futures::future::join_all((1..=6).map(send)).await) {
+        if outcome.is_err() {
+            send(sequence).await.unwrap();
+        }
+    }
     let log = cluster.node(leader.node_id().0).groups.get(GROUP).unwrap().read(0, 1 << 20).await.unwrap();
     let numbering = |entry: &thalweg_raft::CommittedEntry| match ShardCommand::decode(&entry.payload.head) {
         Ok(ShardCommand::Append { tag, .. }) => tag.map(|tag| (tag.sequence, tag.numbering)),
@@ -130,7 +150,7 @@ async fn a_wrong_replica_avoids_readers_until_the_upgrade_is_final_and_is_repair
     let (cluster, _) = with_new_replica(BEFORE, &spec(1, &[1, 2, 3])).await;
     let (leader, wrong) = (cluster.leader(1).await, cluster.replica(3, 1).await);
     until("it notices", || async { wrong.findings().hidden.is_some_and(|span| span.records == 5) }).await;
-    assert!(all_payloads(&wrong).await.is_empty() && !wrong.is_current());
+    assert!(matches!(first_page(&wrong).await, Err(ReadError::NotLeader { .. })) && !wrong.is_current());
     let cut = TierChange::Cut { from: 1, last: leader.extent().last.unwrap(), records: 5, bytes: 9, generation: 0 };
     assert!(matches!(cluster.node(3).host.logs().await[0].change(cut).await, Err(ChangeError::Held(_))));
     let group = cluster.node(leader.node_id().0).groups.get(GROUP).unwrap();
@@ -145,6 +165,32 @@ async fn a_wrong_replica_avoids_readers_until_the_upgrade_is_final_and_is_repair
     assert_eq!((wrong.findings().hidden, wrong.findings().awaits_repair), (None, false));
     leader.acknowledge_gap().await.unwrap();
     until("all know", || async { wrong.findings().gap.is_some_and(|gap| gap.is_acknowledged) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_replica_serves_readers_only_if_no_other_replica_can() {
+    let (cluster, _) = with_new_replica(BEFORE, &spec(1, &[1, 2, 3])).await;
+    let (leader, wrong) = (cluster.leader(1).await, cluster.replica(3, 1).await);
+    until("it notices", || async { wrong.findings().hidden.is_some_and(|span| span.records == 5) }).await;
+    // Node 2 stays up without its replica, so it is a successor that never takes over.
+    cluster.node(2).host.shutdown().await;
+    append(&leader, &["7"]).await;
+    take_down(&cluster, 1).await;
+    assert!(first_page(&wrong).await.is_err());
+    take_down(&cluster, 2).await;
+    until("it serves", || async { first_page(&wrong).await.is_ok_and(|page| payloads(&page) == ["7"]) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tiering_stays_on_hold_while_the_wrong_replica_is_down() {
+    let (cluster, _) = with_new_replica(BEFORE, &spec(1, &[1, 2, 3])).await;
+    let wrong = cluster.replica(3, 1).await;
+    until("it notices", || async { wrong.findings().hidden.is_some() }).await;
+    take_down(&cluster, 3).await;
+    for level in [BEFORE, FeatureLevel::CURRENT] {
+        set_level(&cluster, level);
+        assert!(is_held(&cluster, 1).await, "at {level:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
