@@ -90,6 +90,16 @@ def _replicas_of(nodes: Nodes, stream_id: int, shard: Any) -> list[tuple[int, li
     ]
 
 
+def tiered_until(nodes: Nodes, stream: str) -> int:
+    """The log index after the tiered records of a stream's only shard, as its leader knows them."""
+    [described] = nodes.insist("stream", "describe", stream)
+    [shard] = nodes.shards(stream)
+    reference = record_pb2.ShardRef(stream_id=described["id"])
+    request = record_pb2.ReadRequest(shard=reference, position=record_pb2.Position(latest=True))
+    answer = nodes.call(shard["leader"] or shard["replicas"][0], "Read", request.SerializeToString())
+    return int(record_pb2.ReadResponse.FromString(answer).tiered.next_index)
+
+
 def _records_of(shard: int, stored: record_pb2.StoredBatch) -> Iterator[Stored]:
     batch = stored.batch
     [record_count] = struct.unpack_from("<I", batch, 12)

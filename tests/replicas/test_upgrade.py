@@ -6,6 +6,8 @@ Each test first shows that the old release has the damage, so that it cannot pas
 import os
 import re
 import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from itertools import islice
 from threading import Timer
@@ -16,17 +18,18 @@ import thalweg
 from alarms import assert_agreement, await_all_well, problems, without_alarm
 from cluster import BINARY
 from nodes import running
-from reading import assert_replicas_match, consume, each_replica, tail
+from reading import assert_leaders_match, assert_replicas_match, consume, each_replica, tail, tiered_until
 from snapshots import (
     create,
     lead_from_snapshot_under_steady_load,
     rebuild_all_from_snapshots,
     restart_one_from_snapshot,
+    start_from_snapshot,
     trim_before,
 )
 from waiting import PATIENCE_SECONDS, wait_until
 from workload import Workload
-from writers import Kafka, Library
+from writers import Kafka, Library, Steady
 
 pytestmark = pytest.mark.old_release
 each_producer = pytest.mark.parametrize("producer", [Library, Kafka], ids=["stream", "topic"])
@@ -253,3 +256,73 @@ def test_a_healthy_cluster_with_retries_and_pipelining_is_upgraded_without_alarm
         for ledger, records, last in zip(workload.ledgers, before, last_numbers, strict=True):
             old = {each.value for each in ledger.writes() if each.number <= last}
             assert [record for record in assert_replicas_match(nodes, ledger) if record.value in old] == records
+
+
+def tier_everything(nodes, ledger):
+    """Lets the leader tier all that it serves. Replicas whose logs begin elsewhere ignore its cut."""
+    last_index = tail(nodes, ledger.stream)[-1].position.log_index
+    # All records must be due at once, so that they share one object.
+    time.sleep(2)
+    nodes.insist("stream", "change", ledger.stream, "--keep-local", "1s")
+    wait_until("the leader has cut its log", lambda: tiered_until(nodes, ledger.stream) > last_index, pause=0.5)
+    nodes.insist("stream", "change", ledger.stream, "--keep-local", "all")
+
+
+def test_incomplete_tiered_objects_hide_no_records_of_the_objects_that_they_overlap():
+    """The wrong leader's first object ends before the right leader's, and its second one after all others."""
+    with old_cluster(3) as nodes:
+        ledger = create(nodes, is_topic=False)
+        nodes.insist("tiering", "create", "file:///tiers")
+        nodes.lead(ledger.stream, 1)
+        nodes.stop(3)
+        with closing(Steady(nodes, ledger)) as steady:
+            _, *kept = steady.write(3)
+            assert_leaders_match(nodes, ledger)
+            trim_before(nodes, ledger, kept[0])
+            start_from_snapshot(nodes, ledger, 3)
+            nodes.lead(ledger.stream, 1)
+            shown = write(nodes, ledger, Library, 1)
+            # Node 3 rejects the last batch, and therefore ignores the cut that ends with it.
+            tiered = [*kept, *shown, *steady.write(1)]
+            tier_everything(nodes, ledger)
+            tiered += steady.write(2)
+            tier_everything(nodes, ledger)
+            local = steady.write(1)
+        nodes.lead(ledger.stream, 3)
+        later = write(nodes, ledger, Library, 2)
+        assert values(tail(nodes, ledger.stream)) == values([*shown, *later])
+        tier_everything(nodes, ledger)
+        nodes.lead(ledger.stream, 1)
+        upgrade(nodes, nodes.ids)
+
+        for node in (1, 2):
+            nodes.lead(ledger.stream, node)
+            assert values(tail(nodes, ledger.stream)) == values([*tiered, *local, *later])
+        with running(1) as other:
+            other.run("tiering", "restore", str(nodes.delivered / "tiers"), "--stream", ledger.stream)
+            assert values(tail(other, ledger.stream)) == values([*tiered, *later])
+
+
+def test_until_the_upgrade_is_final_readers_avoid_a_wrong_leader_and_backups_warn_of_its_absence():
+    with old_cluster(3) as nodes:
+        ledger = create(nodes, is_topic=False)
+        kept = restart_one_from_snapshot(nodes, ledger, Library)
+        # Node 1 stays on the old version, so the upgrade does not become final.
+        for node in (2, 3):
+            nodes.stop(node, signal.SIGTERM)
+            nodes.programs[node] = BINARY
+            nodes.start_again(node)
+        wait_until("`status` reports the replica", lambda: any("hides" in each for each in problems(nodes)), pause=1)
+        nodes.stop(2)
+        later = write(nodes, ledger, Library, 1)
+        nodes.stop(1)
+        # Node 2 lacks the last record, so only node 3 can win the election.
+        with ThreadPoolExecutor(1) as pool:
+            reading = pool.submit(tail, nodes, ledger.stream)
+            nodes.start_again(2)
+            assert values(reading.result()) == values([*kept, *later])
+
+        nodes.start_again(1)
+        nodes.stop(3)
+        [backup] = nodes.insist("backup", "create", str(nodes.folder / "backups"))
+        assert {warning["cause"] for warning in backup["replica_warnings"]} == {"unchecked"}
