@@ -4,17 +4,29 @@
 use std::time::Duration;
 
 use thalweg_client::{ShardId, StreamName};
-use thalweg_test_cluster::{
-    ClusterOptions, Load, LoadOptions, Tail, TestCluster, history, read_all, short_or_soak, soaking,
-};
+use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, Tail, TestCluster, history, read_all, short_or_soak};
 use tokio::time::Instant;
 
 const SHARDS: u32 = 16;
 /// More acknowledgements of a shard than can have been in flight before a kill.
 const ACKS_OF_A_NEW_LEADER: usize = 30;
+/// The longest time that a shard may go without an acknowledgement when its leader is killed or returns.
+const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_record_is_lost_or_repeated_when_leaders_are_killed() {
+    kill_leaders_under_load(5).await;
+}
+
+/// Checks a bound of real time, so it needs an idle machine.
+#[tokio::test(flavor = "multi_thread")]
 async fn killed_leaders_cost_no_record_and_little_time() {
+    let gaps = kill_leaders_under_load(short_or_soak(3, 20)).await;
+    assert!(gaps.iter().all(|gap| *gap <= GAP_MAX), "the longest gaps of the rounds were {gaps:?}");
+}
+
+/// Checks the records, and returns the longest gap between two acknowledgements of a shard in each round.
+async fn kill_leaders_under_load(rounds: u64) -> Vec<Duration> {
     let mut cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"))).await.unwrap();
     let stream: StreamName = "orders".parse().unwrap();
     cluster.create_stream(&stream, SHARDS).await.unwrap();
@@ -24,7 +36,7 @@ async fn killed_leaders_cost_no_record_and_little_time() {
     let load = Load::start(&client, &stream, LoadOptions { keys: 256, ..LoadOptions::default() });
     load.wait_acked_by_each(&shards, 10).await.unwrap();
     let mut gaps = Vec::new();
-    for round in 0..short_or_soak(5, 20) {
+    for round in 0..rounds {
         let shard = shards[round as usize * 7 % shards.len()];
         let leader = cluster.leader_of(&client, &stream, shard).await.unwrap();
         let killed_at = Instant::now();
@@ -40,17 +52,13 @@ async fn killed_leaders_cost_no_record_and_little_time() {
         gaps.push(killed.max(restarted));
     }
     let written = load.stop().await.unwrap();
-    let summary = summary(&mut gaps);
-    println!("{summary}; {} records acknowledged", written.acked.len());
+    println!("{}; {} records acknowledged", summary(&mut gaps), written.acked.len());
     assert_eq!(written.failures(), Vec::<String>::new());
     let read = read_all(&client, &stream, &written).await.unwrap();
     assert_eq!(history::check(&written, &read), Vec::<String>::new());
     let tailed = tail.finish(&written).await.unwrap();
     assert_eq!(history::check(&written, &tailed), Vec::<String>::new());
-    // When all tests run on the machine at the same time, only the limit of `wait_acked_by_each` holds.
-    if soaking() {
-        assert!(gaps.last().is_some_and(|gap| *gap <= Duration::from_secs(1)), "{summary}");
-    }
+    gaps
 }
 
 #[tokio::test(flavor = "multi_thread")]
