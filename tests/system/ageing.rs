@@ -1,7 +1,7 @@
 //! Nodes live through many days without a restart, and nothing grows once records expire as fast as they arrive.
 //!
 //! Each day a stream scales up and down, and short-lived producers write small and large records. `AGEING_DAYS`,
-//! `AGEING_RETENTION_DAYS`, `AGEING_PEAK_SHARDS` and `AGEING_MEMORY_MIB` change the long test.
+//! `AGEING_RETENTION_DAYS`, `AGEING_PEAK_SHARDS` and `AGEING_MEMORY_MIB` change the test of a year.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,8 +10,10 @@ use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use rustix::process::Signal;
+use thalweg_catalog::capacity;
 use thalweg_client::{
-    Client, CreateStream, Position, ReadOptions, Reason, Record, RecordPosition, ShardId, StreamName, StreamStatus,
+    Client, CreateStream, ListShards, Position, ReadOptions, Reason, Record, RecordPosition, ShardId, StreamName,
+    StreamStatus,
 };
 use thalweg_proto::v1::ProducerTag;
 use thalweg_test_cluster::{CLOCK_AHEAD_HOURS, ClusterOptions, TestCluster, TestNode, eventually};
@@ -22,7 +24,6 @@ use crate::small_memory::anonymous_bytes;
 const PATIENCE: Duration = Duration::from_secs(120);
 const MIB: u64 = 1024 * 1024;
 const DAY_SECS: u64 = 86_400;
-const DAYS_BETWEEN_RESTS: u64 = 75;
 const PRODUCERS_PER_DAY: u8 = 8;
 const SMALL_BYTES: usize = 700;
 const LARGE_BYTES: usize = 256 * 1024;
@@ -31,6 +32,8 @@ const SEGMENT_BYTES: u64 = 48 * MIB;
 struct Life {
     days: u64,
     retention_days: u64,
+    /// Each half of the life needs a [rest](Site::rest) after records have begun to expire.
+    days_between_rests: u64,
     /// The stream has a quarter of them at night, and at least one.
     peak_shards: u32,
     memory_mib: u64,
@@ -168,8 +171,8 @@ impl Site {
     }
 }
 
-/// Returns the highest usage of any node on each day.
-async fn live(life: &Life) -> Vec<Usage> {
+/// Returns the site at the end of its life, and the highest usage of any node on each day.
+async fn live(life: &Life) -> (Site, Vec<Usage>) {
     let mut site = Site::start(life.retention_days, life.memory_mib).await;
     let mut random = vec![0; LARGE_BYTES];
     StdRng::seed_from_u64(7).fill_bytes(&mut random);
@@ -180,7 +183,7 @@ async fn live(life: &Life) -> Vec<Usage> {
         site.scale(life.peak_shards).await;
         join_all((0..PRODUCERS_PER_DAY).map(|number| site.run_producer(number, &random))).await;
         site.scale(life.peak_shards.div_ceil(4)).await;
-        if day % DAYS_BETWEEN_RESTS == 0 {
+        if day.is_multiple_of(life.days_between_rests) {
             site.rest().await;
         }
         let usage = site.cluster.nodes().iter().map(Usage::of).fold(Usage::default(), Usage::max);
@@ -203,7 +206,17 @@ async fn live(life: &Life) -> Vec<Usage> {
         };
         assert_eq!(eventually("a retained record is read", PATIENCE, read).await.unwrap().data, day.to_string());
     }
-    history
+    (site, history)
+}
+
+/// Checks the memory and the disk, and returns the highest usage in each half of the life.
+fn assert_levels_off(history: &[Usage]) -> [Usage; 2] {
+    let (first, second) = history.split_at(history.len() / 2);
+    let [first, second] = [first, second].map(|half| half.iter().copied().fold(Usage::default(), Usage::max));
+    let growth = format!("{first:?} in the first half became {second:?}");
+    assert!(second.memory_bytes <= first.memory_bytes * 5 / 4, "{growth}");
+    assert!(second.disk_bytes <= first.disk_bytes + 2 * SEGMENT_BYTES, "{growth}");
+    [first, second]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,19 +225,30 @@ async fn a_year_stays_within_the_memory_budget_and_the_disk_levels_off() {
     let life = Life {
         days: given("AGEING_DAYS", 365),
         retention_days: given("AGEING_RETENTION_DAYS", 30),
+        days_between_rests: 75,
         peak_shards: given("AGEING_PEAK_SHARDS", 2) as u32,
         memory_mib: given("AGEING_MEMORY_MIB", 256),
     };
-    let history = live(&life).await;
+    let (_, history) = live(&life).await;
     if life.days < 3 * life.retention_days {
         return println!("too few retention periods to see whether the usage levels off");
     }
-    let (first, second) = history.split_at(history.len() / 2);
-    let [first, second] = [first, second].map(|half| half.iter().copied().fold(Usage::default(), Usage::max));
-    let growth = format!("{first:?} in the first half became {second:?}");
-    assert!(second.memory_bytes <= first.memory_bytes * 5 / 4, "{growth}");
-    assert!(second.disk_bytes <= first.disk_bytes + 2 * SEGMENT_BYTES, "{growth}");
-    assert!(second.files <= first.files * 3 / 2, "{growth}");
+    let [first, second] = assert_levels_off(&history);
+    assert!(second.files <= first.files * 3 / 2, "{first:?} in the first half became {second:?}");
+}
+
+/// Each day closes 36 shards, so the nodes retain more closed shards than they could hold open ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn daily_scaling_between_4_and_16_shards_never_fills_a_node() {
+    let life = Life { days: 80, retention_days: 18, days_between_rests: 20, peak_shards: 16, memory_mib: 256 };
+    let (site, history) = live(&life).await;
+    let retained = site.client.streams().list_shards(&site.stream, ListShards::default()).await.unwrap().len() as u64;
+    let open_max = capacity::replicas_max(life.memory_mib * MIB);
+    assert!(retained > open_max, "{retained} shards would fit into a node even if all were open");
+    let [_, second] = assert_levels_off(&history);
+    // The first compaction creates a table for each shard, and the speed of the machine decides on which day it runs.
+    // Without expiry, there would be four times as many shards.
+    assert!(second.files <= 2 * retained, "{second:?} for {retained} shards");
 }
 
 #[tokio::test(flavor = "multi_thread")]
