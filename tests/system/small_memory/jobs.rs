@@ -102,8 +102,21 @@ async fn create_jobs(client: &Client, stream: &StreamName, url: &str, deaf: &str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
+async fn hanging_destinations_fail_no_write_and_stop_no_healthy_job() {
     let Some(node) = SmallNode::start("jobs with the least memory").await else { return };
+    write_beside_hanging_jobs(&node).await;
+}
+
+/// Checks a bound of real time, so it needs an idle machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn hanging_destinations_delay_no_healthy_job() {
+    let Some(node) = SmallNode::start("the delay of jobs with the least memory").await else { return };
+    let lateness = write_beside_hanging_jobs(&node).await;
+    assert!(lateness.values().all(|late| *late < Duration::from_secs(5)), "late by at most {lateness:?}");
+}
+
+/// Checks that every write succeeds and reaches both healthy jobs. Returns the longest delay of each of them.
+async fn write_beside_hanging_jobs(node: &SmallNode) -> BTreeMap<String, Duration> {
     let (client, stream) = (node.cluster.client(), "orders".parse().unwrap());
     node.cluster.create_stream(&stream, 4).await.unwrap();
     let (listener, url) = listen().await;
@@ -133,7 +146,7 @@ async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
         *most = (arrived - written[usize::from(number)]).max(*most);
     }
     println!("late by at most {lateness:?}");
-    assert!(lateness.values().all(|late| *late < Duration::from_secs(5)));
+    lateness
 }
 
 fn lease(number: u32) -> Value {
