@@ -105,7 +105,10 @@ def _why_away(pod: dict[str, Any] | None) -> str:
     if pod is None or "deletionTimestamp" in pod["metadata"]:
         return "deleted"
     selector = f"involvedObject.uid={pod['metadata']['uid']},type=Warning"
-    return f"{pod['status'].get('containerStatuses')} {cluster.kubectl('get', 'events', '--field-selector', selector)}"
+    # The event of a failed probe has the status code, but not the node's reason.
+    reason = cluster.readiness(pod["metadata"]["name"]).strip() or "no response"
+    events = cluster.kubectl("get", "events", "--field-selector", selector)
+    return f"/readyz: {reason}; {pod['status'].get('containerStatuses')} {events}"
 
 
 def _decoded(text: str) -> str:
