@@ -15,6 +15,7 @@ pub(crate) struct Row {
 /// All crates under `crates/`.
 pub(crate) const TABLE: &[Row] = &[
     Row { name: "types", floor: 0, uses: &[] },
+    Row { name: "marks", floor: 0, uses: &[] },
     Row { name: "input", floor: 1, uses: &["types"] },
     Row { name: "catalog", floor: 1, uses: &["types"] },
     Row { name: "proto", floor: 1, uses: &["types", "catalog"] },
@@ -31,7 +32,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "formats", floor: 1, uses: &["types"] },
     Row { name: "media", floor: 1, uses: &[] },
     Row { name: "tls", floor: 1, uses: &["types", "input"] },
-    Row { name: "raft", floor: 2, uses: &["types", "storage"] },
+    Row { name: "raft", floor: 2, uses: &["types", "marks", "storage"] },
     Row { name: "sql-filter", floor: 2, uses: &["types", "formats"] },
     Row { name: "mapping", floor: 2, uses: &["types", "formats", "sql-filter"] },
     Row { name: "sink", floor: 2, uses: &["types", "proto", "formats", "mapping"] },
@@ -52,19 +53,30 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "shard",
         floor: 3,
-        uses: &["types", "memory", "catalog", "quotas", "proto", "lease-tables", "encryption", "raft"],
+        uses: &["types", "marks", "memory", "catalog", "quotas", "proto", "lease-tables", "encryption", "raft"],
     },
     Row {
         name: "tiering",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "ownership", "shard"],
+        uses: &[
+            "types",
+            "marks",
+            "memory",
+            "catalog",
+            "proto",
+            "client",
+            "node-handles",
+            "backup",
+            "ownership",
+            "shard",
+        ],
     },
     Row {
         name: "compaction",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "shard"],
+        uses: &["types", "marks", "memory", "catalog", "proto", "client", "node-handles", "shard"],
     },
-    Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
+    Row { name: "controller", floor: 3, uses: &["types", "marks", "proto", "catalog", "raft"] },
     Row {
         name: "aws-api",
         floor: 3,
@@ -223,6 +235,7 @@ const BINARY_BUILDS: &[&str] = &[
 /// The server builds all parts, so it may use them all.
 const SERVER_BUILDS: &[&str] = &[
     "types",
+    "marks",
     "input",
     "proto",
     "catalog",

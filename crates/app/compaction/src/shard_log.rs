@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use thalweg_client::partitions::PartitionCalls;
+use thalweg_marks::Point;
 use thalweg_proto::v1::PartitionRead;
 use thalweg_shard::read::DataEntry;
 use thalweg_shard::{ClosedBase, LedLog, Replica};
@@ -142,6 +143,7 @@ impl RoundLog for ShardLog {
         let bytes = batch.len() as u64;
         self.compaction.check_disk_space(&self.replica, bytes)?;
         in_time(self.replica.append_base(batch)).await?;
+        Point::BaseBatchAppended.pause().await;
         self.compaction.report.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, ReplicaSpec, Stream};
+use thalweg_marks::Point;
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_shard::{BaseError, Bases, CursorStart, LedLog, Replica, StartOffsets};
 use thalweg_types::{BaseBuilder, BaseCut, UnixMillis};
@@ -135,6 +136,7 @@ impl LedShard {
             None => self.start(&bases).await?,
         };
         let Some(mut started) = started else { return Ok(Outcome::Deferred) };
+        Point::RoundDue.pause().await;
         if !started.advance(&bases).await? {
             return Ok(Outcome::Paused(started));
         }
@@ -144,6 +146,7 @@ impl LedShard {
         let mark = round.survival.next_mark(now);
         let starts: StartOffsets = round.survival.starts.0.into_iter().filter(|(_, start)| *start > 0).collect();
         in_time(self.replica.close_base(log.cut, round.batches as u32, &starts, mark, now)).await?;
+        Point::BaseClosed.pause().await;
         let report = &self.compaction.report;
         report.rounds.fetch_add(1, Ordering::Relaxed);
         report.removed_records.fetch_add(round.removed_records, Ordering::Relaxed);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use thalweg_catalog::{Catalog, NodeState, ReplicaReport, ReplicaReports, changed, desired_changes, desired_replicas};
 use thalweg_controller::{ClusterImage, UsageReports};
+use thalweg_marks::Point;
 use thalweg_proto::peer::{DiskUsage, ReplicaUsage};
 use thalweg_raft::{AgreedClock, RaftGroups};
 use thalweg_shard::ShardHost;
@@ -48,6 +49,7 @@ pub(crate) async fn follow_image(
     let (mut followed, mut is_confirmed): (Option<Arc<Catalog>>, bool) = (None, false);
     let mut confirmed = pin!(confirmed);
     loop {
+        Point::CatalogReceived.pause().await;
         let now = image.borrow_and_update().catalog.clone();
         let is_news = followed.as_ref().is_none_or(|followed| followed.revision() != now.revision());
         let is_member = now.node(node).is_some_and(|me| me.state != NodeState::Removed);

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use thalweg_backup::tiered::{BLOCK_BYTES, BatchFacts, ShardKey, TieredObject, TieredWriter};
 use thalweg_client::backup::StoredBatch;
+use thalweg_marks::Point;
 use thalweg_memory::Purpose;
 use thalweg_shard::LedLog;
 use thalweg_shard::command::EntryFacts;
@@ -84,6 +85,7 @@ pub(crate) async fn tier(tiering: &Tiering, log: &LedLog, cutoff: UnixMillis) ->
         return Ok(true);
     }
     let generation = settings.generation;
+    Point::ObjectTiered.pause().await;
     log.change(TierChange::Cut { from, last, records: object.records, bytes: object.bytes, generation }).await?;
     Ok(was_left || object.bytes >= object_bytes as u64)
 }

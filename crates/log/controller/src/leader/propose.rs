@@ -7,6 +7,7 @@ use bytes::Bytes;
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, Command, FeatureLevel, NodeChange, Proposed, Refusal, RefusalKind,
 };
+use thalweg_marks::{Branch, Point};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::origin::Origin;
 use thalweg_raft::{Group, Payload, ProposeError, SteadyClock};
@@ -114,6 +115,7 @@ pub(crate) async fn propose(proposer: &Proposer, command: &Command) -> Result<An
     // Nodes of the first level take an entry with a caller for one without a time.
     let caller = Origin::current().caller.filter(|_| has >= FeatureLevel::NAMED_PEERS);
     let proposed = Proposed { at: node.now(), caller: caller.as_deref().map(str::to_owned) };
+    Point::CommandPlanned.pause().await;
     let through = commit(&node.replica, &group, machine::payload(command, &proposed));
     let response = match tokio::time::timeout(COMMIT_TIMEOUT, through).await {
         Ok(response) => response?,
@@ -131,7 +133,10 @@ async fn commit(replica: &ControllerReplica, group: &Group, payload: Payload) ->
         Err(unknown @ ProposeError::Discarded) => {
             group.wait_for_later_term(term).await;
             match expected.seen() {
-                Seen::Answer(answer) => Ok(answer),
+                Seen::Answer(answer) => {
+                    Branch::CommandSurvivedDeposal.mark();
+                    Ok(answer)
+                }
                 Seen::Nothing => Err(Unanswered::NotLeader { leader: replica.elected() }),
                 Seen::Perhaps => Err(unknown.into()),
             }
@@ -165,6 +170,7 @@ pub(crate) async fn execute(proposer: &Proposer, operation: &CatalogOperation) -
         if !answer.outcome.as_ref().is_err_and(overtaken) {
             break;
         }
+        Branch::PlanOvertaken.mark();
         answer = plan_and_propose(proposer, operation).await?;
     }
     Ok(answer)

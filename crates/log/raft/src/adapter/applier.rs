@@ -18,6 +18,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::EntryResponder;
 use parking_lot::Mutex;
+use thalweg_marks::{Branch, Point};
 use thalweg_storage::GroupLog;
 use thalweg_types::NodeId;
 use tokio::sync::watch;
@@ -263,6 +264,7 @@ impl Applier {
         &self,
         mut entries: impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
     ) -> io::Result<()> {
+        Point::EntriesCommitted.pause().await;
         let (mut last, mut answers, mut outcome) = (None, Vec::new(), Ok(()));
         while let Some(next) = entries.next().await {
             let (entry, responder) = match next {
@@ -302,6 +304,7 @@ impl Applier {
             state.memberships = vec![meta.last_membership.clone()];
             state.checkpoint()
         };
+        Point::SnapshotReceived.pause().await;
         // The log that the snapshot covers is about to be deleted, so the snapshot must be durable first.
         crate::log_io::durable(|done| self.shared.log.install(last.index, codec::term_of(&last), checkpoint.1, done))
             .await?;
@@ -316,6 +319,7 @@ impl Applier {
         let is_applied = is_in_log && last.index <= self.last_applied();
         let mut state = self.shared.state.lock();
         if is_applied && state.machine.snapshot_index() < Some(last.index) {
+            Branch::TrimmedEarly.mark();
             state.machine.trim_early(last.index, &snapshot.snapshot)?;
         }
         // This also repeats a trim of the log that a restart or a timeout has interrupted.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use thalweg_marks::Point;
 use thalweg_storage::GroupLog;
 use tokio::sync::Notify;
 
@@ -71,6 +72,7 @@ impl ReplicaFence {
         }
         debug_assert!(!self.core.leads(), "group {}: a fenced replica leads", self.core.id);
         self.log.lift_fence();
+        Point::FenceLiftable.pause().await;
         if let Err(error) = self.core.node.flush_store().await {
             return tracing::warn!(
                 group = %self.core.id, %error, "cannot persist that the fence is lifted; the replica stays fenced"

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError};
+use thalweg_marks::Branch;
 use thalweg_storage::{GroupLog, Health, StorageError};
 
 use super::activity::Activity;
@@ -40,6 +41,7 @@ impl Follower {
             return Reply::Refused(why);
         }
         if let Err(full) = self.check_room(&append) {
+            Branch::FullDiskRefusedEntries.mark();
             return Box::pin(self.refuse_entries(append, full)).await;
         }
         self.append(append).await

@@ -14,6 +14,7 @@ use std::time::Duration;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::Precondition;
+use thalweg_marks::Point;
 use thalweg_types::NodeId;
 
 use crate::adapter::codec::{Members, StoredMembers, committed_term};
@@ -66,6 +67,7 @@ pub(crate) async fn change_voters(core: &RaftCore, term: u64, voters: BTreeSet<N
     }
     while !is_complete(present.membership(), &wanted) {
         present = replace(core, term, &present, next_step(present.membership(), &wanted)).await?;
+        Point::VotersChanged.pause().await;
     }
     // A leader that has removed itself is about to step down. Its successor removes the learners.
     if !wanted.contains(&core.node.id.0) {

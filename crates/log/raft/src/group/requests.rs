@@ -3,6 +3,7 @@
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
+use thalweg_marks::Branch;
 use thalweg_types::NodeId;
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ impl GroupReplica {
         match request {
             Request::Append(_, append) => self.follower.handle_append(append).await,
             Request::Vote(_, _, witnessed) | Request::PreVote(_, _, witnessed) if !self.fence.may_vote(witnessed) => {
+                Branch::FencedReplicaRefusedVote.mark();
                 Reply::Refused(FENCED.to_owned())
             }
             Request::PreVote(_, probe, true) if probe.last_log_id.is_none() => {

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
+use thalweg_marks::Branch;
 use thalweg_storage::{Fence, GroupLog};
 use thalweg_types::{GroupId, NodeId};
 
@@ -40,6 +41,7 @@ pub(crate) async fn lift_fence_if_nothing_is_missing(fence: &ReplicaFence) {
     }
     let Some(in_doubt) = LogProbe::of(core).compare(&fence.log, &configs).await else { return };
     warn_of_doubt(core.id, &core.node.peers, in_doubt);
+    Branch::LogProvedComplete.mark();
     fence.request_lift();
     let mut status = core.status.subscribe();
     let lifted = status.wait_for(|status| !status.fenced);

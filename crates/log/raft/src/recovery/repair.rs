@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_marks::Branch;
 use thalweg_storage::{GroupLog, LogEntry, ReadError, StorageError};
 use thalweg_types::{Backoff, GroupId, NodeId};
 use tokio::sync::watch;
@@ -394,6 +395,7 @@ impl Repairer {
         match written.map_err(|error| (is_not_in_log(&error), error)) {
             Ok(()) => {
                 self.node.repaired.fetch_add(1, Ordering::Relaxed);
+                Branch::EntryRepaired.mark();
                 tracing::warn!(%group, index, %from, "a damaged entry was replaced by an intact copy");
                 Ok(())
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::ReplicaSpec;
+use thalweg_marks::{Branch, Point};
 use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_quotas::{Flow, Meter};
 use thalweg_raft::{Group, GroupStatus};
@@ -172,6 +173,7 @@ impl Appender {
         let order = pin!(self.order.lock());
         let mut turn = QueueTurn { appender: self, unsettled: tag, _order: None };
         turn._order = Some(order.await);
+        Point::BatchInTurn.pause().await;
         let submitted = self.submit_in_order(admitted, tag, check, meter, opens_until).await;
         if !submitted.as_ref().is_err_and(AppendError::is_temporary) {
             turn.unsettled = None;
@@ -272,22 +274,26 @@ impl Appender {
         let decision = self.decide(term, tag);
         let is_new = matches!(decision, BatchDecision::Propose | BatchDecision::Answer(ApplyOutcome::Gap { .. }));
         if is_new && self.in_flight.lock().sealing() {
+            Branch::BatchAwaitedSeal.mark();
             return self.answer_when_sealed(tag);
         }
         match decision {
             BatchDecision::Attach(outcome) => {
+                Branch::RetryJoinedAttempt.mark();
                 return Ok(SubmittedAppend { outcome, duplicate: true, leader_hint: Some(self.leader_hint.clone()) });
             }
             BatchDecision::Answer(outcome) => {
                 return self.to_append_result(outcome, None, tag).map(SubmittedAppend::known);
             }
             BatchDecision::Defer => {
+                Branch::BatchBehindSuccessor.mark();
                 let reason = "an earlier attempt, or a later batch of the producer, is still in flight".to_owned();
                 return Err(AppendError::OutcomeUnknown { reason });
             }
             BatchDecision::Propose => {}
         }
         if !check.repeated_records().is_empty() {
+            Branch::SdkRetryRecognised.mark();
             return Err(AppendError::Repeated);
         }
         let admitted = admitted?;
@@ -359,7 +365,10 @@ impl Appender {
         let spec = self.spec.borrow().clone();
         match waited {
             _ if spec.takes_appends() => Ok(()),
-            Ok(()) if spec.closed => Err(self.sealed_answer().seal_not_applied()),
+            Ok(()) if spec.closed => {
+                Branch::CatalogAheadOfSeal.mark();
+                Err(self.sealed_answer().seal_not_applied())
+            }
             Ok(()) => self.leading_term().map(|_| ()),
             Err(_) => Err(AppendError::Unavailable { reason: "it is not open for writes yet".to_owned() }),
         }
@@ -493,6 +502,7 @@ impl Appender {
                 async { self.group.propose(seal.to_payload(Bytes::new(), self.node.feature_level())?).await };
             (term, proposing.await)
         };
+        Point::SealProposed.pause().await;
         let sealed = match proposal {
             Ok(proposal) => proposal.outcome().await.map(|_| ()),
             Err(error) => Err(error),

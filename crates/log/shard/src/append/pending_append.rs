@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::ReplicaSpec;
+use thalweg_marks::{Branch, Point};
 use thalweg_raft::{Proposal, ProposeError};
 use thalweg_types::Partition;
 use tokio::sync::watch;
@@ -122,6 +123,7 @@ impl PendingAppend {
                 outcome.await
             }
         };
+        Point::BatchDecided.pause().await;
         let outcome = match outcome {
             Ok(applied) => {
                 self.facts.index = applied.index;
@@ -212,6 +214,9 @@ pub(crate) fn to_append_error(error: ProposeError) -> AppendError {
         ProposeError::Unavailable { reason } => AppendError::Unavailable { reason },
         ProposeError::DiskFull => AppendError::DiskFull,
         ProposeError::OutcomeUnknown { reason } => AppendError::OutcomeUnknown { reason },
-        ProposeError::Discarded => AppendError::OutcomeUnknown { reason: "its leader was replaced".to_owned() },
+        ProposeError::Discarded => {
+            Branch::ProposalDiscarded.mark();
+            AppendError::OutcomeUnknown { reason: "its leader was replaced".to_owned() }
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::ReplicaSpec;
+use thalweg_marks::Branch;
 use thalweg_raft::GroupStatus;
 use thalweg_types::NodeId;
 use tokio::sync::watch;
@@ -31,7 +32,10 @@ impl SealedAnswer {
     /// The answer to a batch, if the shard is sealed.
     pub(super) fn answer(&self, tag: Option<ProducerTag>) -> Option<Result<Appended, AppendError>> {
         let decide = |state: &ReplicatedState, tag: ProducerTag| match ApplyOutcome::of(state.check_sequence(tag)) {
-            outcome @ (ApplyOutcome::Duplicate(_) | ApplyOutcome::Forgotten) => outcome,
+            outcome @ (ApplyOutcome::Duplicate(_) | ApplyOutcome::Forgotten) => {
+                Branch::RetryFoundInSealedShard.mark();
+                outcome
+            }
             // A later batch precedes the end of the shard, so this one must not follow in a child.
             outcome @ ApplyOutcome::Gap { .. } if tag.is_rising() => outcome,
             _ if state.producers().may_have_forgotten(tag) => ApplyOutcome::Gap { expected: 1 },

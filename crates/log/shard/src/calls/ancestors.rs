@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, Shard, ShardState};
+use thalweg_marks::Branch;
 use thalweg_types::calls::BatchCalls;
 use thalweg_types::{GroupId, ShardId, UnixMillis};
 use tokio::sync::{Semaphore, watch};
@@ -89,6 +90,9 @@ impl ShardHost {
                 let _ = tokio::time::timeout_at(until, copy.table.wait_for(Option::is_some)).await.is_ok();
             }
             let table = copy.table.borrow().clone();
+            if table.is_none() {
+                Branch::ParentCallsUnknown.mark();
+            }
             tables.extend(table.map(|table| ShardCalls { shard: shard.id, created_at: shard.created_at, table }));
         }
         CallCheck { calls, tables }
