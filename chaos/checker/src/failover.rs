@@ -12,7 +12,7 @@ use crate::history::{Hash, History, Outcome};
 pub fn check_failover(source: &History, standby: &History, backup_began: u64) -> Report {
     let mut findings = Findings::default();
     let mut contents = BTreeMap::new();
-    for (place, hash, _) in records(source).chain(records(standby)) {
+    for (place, hash, _) in known_records(source).chain(known_records(standby)) {
         if *contents.entry(place).or_insert(hash) != hash {
             findings.add(AnomalyKind::Changed, place.0, Some(place.1), || "the number has two contents".to_owned());
         }
@@ -35,7 +35,7 @@ pub fn check_failover(source: &History, standby: &History, backup_began: u64) ->
 /// The standby must have a beginning of each shard of the source, which reaches at least to the backup.
 fn find_missing(source: &History, kept: &BTreeMap<RecordPlace, Hash>, backup_began: u64, findings: &mut Findings) {
     let mut known = BTreeMap::<RecordPlace, u64>::new();
-    for (place, _, at) in records(source) {
+    for (place, _, at) in known_records(source) {
         known.entry(place).and_modify(|since| *since = at.min(*since)).or_insert(at);
     }
     // The standby may have given the id of a later shard of the source to one of its own.
@@ -57,7 +57,8 @@ fn find_missing(source: &History, kept: &BTreeMap<RecordPlace, Hash>, backup_beg
 /// A record, and a time at which it existed.
 type Known = (RecordPlace, Hash, u64);
 
-fn records(history: &History) -> impl Iterator<Item = Known> {
+/// Each record that was acknowledged or read, with its content and a time at which it existed.
+pub fn known_records(history: &History) -> impl Iterator<Item = Known> {
     acknowledged(history).chain(read(history))
 }
 

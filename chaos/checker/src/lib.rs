@@ -54,7 +54,7 @@ pub use compaction::{
     CompactedHistory, CompactionAnomaly, CompactionAnomalyKind, KeyedWrite, Scan, ScannedRecord, check_compaction,
 };
 pub use contents::RecordPlace;
-pub use failover::check_failover;
+pub use failover::{check_failover, known_records};
 pub use history::{
     Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Reshard, RetentionChange, Seen,
     Start, Trim, TrimRequest, Write,
