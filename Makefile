@@ -186,8 +186,7 @@ chaos: ## real servers under load and faults, judged and drawn (MINUTES=20 SCENA
 
 # One process a seed, one a core.
 SIMULATE := $(CARGO_TARGET_DIR)/simulation/thalweg-simulate
-SWEEP := $(SIMULATE) sweep --regressions chaos/simulation/seeds.txt
-HOURS ?=
+RECORDED := chaos/simulation/recorded
 SEEDS ?=
 drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30 PROFILE=simulation)
 	$(BUILD_TESTED)
@@ -207,33 +206,27 @@ full-disks: ## fill disks with records, and recover as the errors advise (use PR
 	@failed=0; $(foreach case,$(CASES),THALWEG_BIN="$(TESTED)" \
 		$(CARGO_TARGET_DIR)/debug/thalweg-chaos full-disks $(subst -, ,$(case)) $(ARGS) || failed=1;) exit $$failed
 
-simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
+# The first seed comes from the time, so that each search tries seeds that no earlier one has.
+FROM ?= $(shell date +%s)00
+simulate: ## search for bugs in simulated clusters, with new seeds (MINUTES=60 or SEEDS=200; ARGS="--scenario kafka")
 	$(BUILD_SIMULATE)
-	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \
-		$(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
+	@$(SIMULATE) sweep --from $(FROM) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
 # The same runs every time, so a failure is the fault of a change.
 simulate-known:
 	$(BUILD_SIMULATE)
-	$(SWEEP) --seeds 10 --twice 3
-	$(SIMULATE) sweep --seeds 6 --twice 1 --from 4500000 -- --seconds 70
-	$(SIMULATE) sweep --seeds 3 --twice 1 --from 10000007 -- --seconds 55
-	$(SIMULATE) sweep --seeds 3 --twice 1 --from 11000003 -- --seconds 55
-	$(SIMULATE) sweep --seeds 3 --twice 1 --from 12000000 -- --seconds 70
-	$(SIMULATE) sweep --seeds 3 --twice 1 --from 13000000 -- --seconds 70
-	$(SIMULATE) sweep --seeds 4 --twice 1 --from 14000000 -- --seconds 55
-	$(SIMULATE) sweep --seeds 13 --twice 1 --from 15000000 -- --seconds 30
-	$(SIMULATE) sweep --seeds 3 --twice 1 --from 16000000 -- --seconds 55
-	$(SIMULATE) sweep --seeds 4 --twice 1 --from 17000000 -- --seconds 55
+	$(SIMULATE) sweep --recorded $(RECORDED) --seeds 20 --twice 2
+	$(SIMULATE) sweep --scenario progress --seeds 14 --seconds 30
+	$(SIMULATE) sweep --scenario everything --seeds 2 --seconds 30 --twice 1
 
 # The gate never leaves these out. They use the debug build, whose crates `make test` needs anyway.
-SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003 15000000 15000001 17000004
+SHORT_SWEEP := $(CARGO_TARGET_DIR)/debug/thalweg-simulate sweep --seconds 20
 simulate-short:
 	$(CARGO) build $(LOCKED) -p thalweg-simulation
-	printf -- '--seed %s --seconds 30\n' $(SHORT_SEEDS) \
-		| $(CARGO_TARGET_DIR)/debug/thalweg-simulate sweep --seeds 0 --regressions /dev/stdin
+	$(SHORT_SWEEP) --recorded $(RECORDED)/17000004.json --scenario rebuilds --seeds 3
+	$(SHORT_SWEEP) --scenario everything --seeds 2
 
-simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
+simulate-seed: ## simulate one seed or plan, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --plan FILE")
 	$(BUILD_SIMULATE)
 	@$(SIMULATE) $(ARGS)
 

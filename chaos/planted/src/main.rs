@@ -1,7 +1,7 @@
 //! Switches on one defect after the other and reports which tests detect it.
 //!
-//! `thalweg-planted [--only NAME,…] [--layers tests,simulation,crash] [--budget SECONDS] [--from SEED]
-//! [--seeds N] [--cpu SECONDS]` copies the tree, builds the copy with all defects once, and runs each
+//! `thalweg-planted [--only NAME,…] [--layers tests,simulation,crash] [--budget SECONDS] [--scenario NAME]
+//! [--from SEED] [--seeds N] [--cpu SECONDS]` copies the tree, builds the copy with all defects once, and runs each
 //! layer with each defect. The exit code is 1 if a defect was detected by no layer.
 
 mod build;
@@ -34,6 +34,8 @@ struct Request {
     layers: Vec<Layer>,
     /// Time limit of one test program.
     budget: Duration,
+    /// The scenario of the simulation.
+    scenario: String,
     /// The first seed, and the maximum number of seeds.
     seeds: (u64, u64),
     /// CPU limit of all seeds of one defect.
@@ -79,7 +81,8 @@ fn detectors(request: &Request, tree: &Tree) -> anyhow::Result<Detectors> {
     let Programs { simulation, crash } = tree.programs()?;
     if wanted(Layer::Simulation) {
         let (program, seeds, budget) = (simulation, request.seeds, request.cpu);
-        detectors.simulation = Some(Simulation { program, seeds, budget, sound: Default::default() });
+        detectors.simulation =
+            Some(Simulation { program, scenario: request.scenario.clone(), seeds, budget, sound: Default::default() });
     }
     if wanted(Layer::Crash) {
         detectors.crash = Some(Crash { program: crash, without: Default::default() });
@@ -100,7 +103,8 @@ fn parse(args: impl Iterator<Item = String>) -> anyhow::Result<Request> {
         only: Vec::new(),
         layers: Layer::ALL.to_vec(),
         budget: Duration::from_secs(300),
-        seeds: (1_000, 80),
+        scenario: "any".to_owned(),
+        seeds: (1, 200),
         cpu: Duration::from_secs(240),
     };
     let mut args = args.peekable();
@@ -114,6 +118,7 @@ fn parse(args: impl Iterator<Item = String>) -> anyhow::Result<Request> {
                 request.layers = parsed.collect::<anyhow::Result<_>>()?;
             }
             "--budget" => request.budget = Duration::from_secs(value()?.parse().context("--budget")?),
+            "--scenario" => request.scenario = value()?,
             "--from" => request.seeds.0 = value()?.parse().context("--from")?,
             "--seeds" => request.seeds.1 = value()?.parse().context("--seeds")?,
             "--cpu" => request.cpu = Duration::from_secs(value()?.parse().context("--cpu")?),

@@ -21,6 +21,7 @@ const SEED_CPU_S_MAX: u64 = 120;
 /// The simulator, built with the defects.
 pub(crate) struct Simulation {
     pub(crate) program: PathBuf,
+    pub(crate) scenario: String,
     /// The first seed, and the maximum number of seeds.
     pub(crate) seeds: (u64, u64),
     /// CPU limit of all seeds of one defect.
@@ -63,7 +64,7 @@ impl Simulation {
     fn run(&self, seed: u64, defect: Option<&Defect>) -> Run {
         let mut simulate = Command::new("sh");
         simulate.args(["-c", &format!("ulimit -t {SEED_CPU_S_MAX} 2>/dev/null; exec \"$0\" \"$@\"")]);
-        simulate.arg(&self.program).args(["--json", "--seed", &seed.to_string()]);
+        simulate.arg(&self.program).args(["--json", "--scenario", &self.scenario, "--seed", &seed.to_string()]);
         simulate.env(SWITCH, defect.map_or("", |defect| &defect.name)).stdin(Stdio::null()).stderr(Stdio::null());
         let output = simulate.output().expect("a shell starts");
         let said = String::from_utf8_lossy(&output.stdout);

@@ -74,7 +74,7 @@ impl fmt::Debug for BucketAccess {
 impl Storage for BucketAccess {
     async fn put(&self, object: Object, existing: Existing) -> Result<(), PlaceError> {
         let (world, bucket) = (&*self.0, &self.0.bucket);
-        let faults_percent = world.plan.extras.delivery.map_or(0, |delivery| delivery.faults_percent);
+        let faults_percent = world.plan.features.delivery.map_or(0, |delivery| delivery.faults_percent);
         let (fault, late_ms, usual_ms) = {
             let random = &mut bucket.0.lock().random;
             let fails = random.random_range(0..100) < faults_percent && *world.phase.borrow() == Phase::Load;

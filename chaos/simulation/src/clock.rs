@@ -19,8 +19,8 @@ struct Told {
     slept_ms: u64,
     /// Milliseconds by which all clocks are ahead.
     leapt_ms: u64,
-    /// Whether time ever passed while all nodes were off, or all clocks ever jumped ahead.
-    moved: bool,
+    /// When time last passed while all nodes were off, or all clocks were last ahead.
+    moved_at: Option<u64>,
     /// When time first passed while all nodes were off.
     slept_first_at: Option<u64>,
     /// The latest time that any clock without an error of its own has shown.
@@ -46,6 +46,9 @@ impl SimTime {
     pub fn set_ms(&self, now: u64) {
         let mut told = self.0.lock();
         told.now_ms = now;
+        if told.leapt_ms > 0 {
+            told.moved_at = Some(now);
+        }
         told.shown_max_ms = told.shown_max_ms.max(told.shown_ms());
     }
 
@@ -53,8 +56,8 @@ impl SimTime {
     pub fn sleep_ms(&self, ms: u64) {
         let mut told = self.0.lock();
         told.slept_ms += ms;
-        told.moved = true;
         let now = told.now_ms;
+        told.moved_at = Some(now);
         told.slept_first_at.get_or_insert(now);
     }
 
@@ -67,12 +70,24 @@ impl SimTime {
     pub fn leap_ms(&self, by: u64) {
         let mut told = self.0.lock();
         told.leapt_ms = by;
-        told.moved |= by > 0;
+        if by > 0 {
+            told.moved_at = Some(told.now_ms);
+        }
     }
 
     /// Whether wall clocks ever showed more time than the simulation has taken.
     pub fn was_moved(&self) -> bool {
-        self.0.lock().moved
+        self.moved_at_ms().is_some()
+    }
+
+    /// When they last did so. A record that was sent later cannot expire.
+    pub fn moved_at_ms(&self) -> Option<u64> {
+        self.0.lock().moved_at
+    }
+
+    /// Whether all clocks have been far ahead and are back, so that logs may contain times in the future.
+    pub fn has_leapt(&self) -> bool {
+        self.shown_max() > self.calendar()
     }
 
     /// The largest possible error of a duration that was measured with any two readings of the machines' clocks.

@@ -2,6 +2,7 @@
 //! checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,23 +10,25 @@ use std::time::Duration;
 
 use turmoil::{Builder, Sim};
 
-use crate::faults::Event;
+use crate::faults::{Aim, Event};
 use crate::invariants::Invariants;
 use crate::links::Links;
-use crate::node;
-use crate::plan::{Plan, Request};
+use crate::plan::Plan;
 use crate::seed_result::SeedResult;
 use crate::workload::{self, APP};
 use crate::world::{Phase, World};
+use crate::{logs, marks, node};
 
 mod damage;
 mod events;
 mod identity;
+mod lasting;
 mod machines;
 mod operator;
 mod panics;
 mod progress;
-mod rounds;
+mod replacements;
+mod rolling;
 mod settle;
 mod standby;
 mod verdict;
@@ -45,16 +48,25 @@ const TCP_CAPACITY: usize = 1 << 16;
 /// Many ports are needed, because a connection that lost a segment keeps its port for a long time.
 const EPHEMERAL_PORTS: std::ops::RangeInclusive<u16> = 10_000..=65_535;
 
-/// Runs the requested simulation. Call this only once in a process, before anything has read the system's
-/// time or random bytes.
-pub fn run(request: &Request) -> SeedResult {
+/// The files that a run writes.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct Files {
+    /// Writes a trace of the run into this file.
+    #[arg(long)]
+    trace: Option<PathBuf>,
+    /// Writes the clients' history into this file, for `thalweg-check`.
+    #[arg(long)]
+    history: Option<PathBuf>,
+}
+
+/// Runs a plan. Call this only once in a process, before anything has read the system's time or random bytes.
+pub fn run(plan: Plan, files: Files) -> SeedResult {
     panics::collect();
-    mad_turmoil::rand::set_rng(rand_entropy::SeedableRng::seed_from_u64(request.seed));
-    let request = request.clone();
+    mad_turmoil::rand::set_rng(rand_entropy::SeedableRng::seed_from_u64(plan.seed));
     // The simulation needs a new thread, whose random sources have not been initialised yet.
     let simulating = std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
-        simulate(&request)
+        simulate(plan, &files)
     });
     let ended = simulating.expect("a thread can be started").join();
     if ended.is_err() {
@@ -63,15 +75,15 @@ pub fn run(request: &Request) -> SeedResult {
     ended.expect("the director does not panic")
 }
 
-fn simulate(request: &Request) -> SeedResult {
-    let plan = Plan::of(request);
-    let file = request.trace.as_ref().map(|path| std::fs::File::create(path).expect("the trace can be written"));
+fn simulate(plan: Plan, files: &Files) -> SeedResult {
+    let file = files.trace.as_ref().map(|path| std::fs::File::create(path).expect("the trace can be written"));
     let world = World::new(plan, file);
     world.trace(format_args!("plan {:?}", world.plan));
+    marks::observe(world.clone());
     let mut director = Director::new(world.clone());
     let finished = director.run();
     director.finish(finished);
-    director.judge(request)
+    director.judge(files)
 }
 
 /// State of a machine.
@@ -98,6 +110,8 @@ struct Director {
     looked: (u64, u64),
     happened: Vec<u32>,
     load_from: Option<u64>,
+    /// When the scheduled faults ended, and when the load did.
+    calm_from: Option<u64>,
     peace_from: Option<u64>,
     settling: settle::Settling,
     /// Whether openraft's wrong assertion has ended the run, see [`panics`].
@@ -106,6 +120,7 @@ struct Director {
     trials: identity::Trials,
     /// What an operator is doing.
     operator: operator::Operator,
+    rollout: Option<rolling::Rollout>,
     standby: standby::StandbyPower,
     progress: progress::Watch,
 }
@@ -144,11 +159,13 @@ impl Director {
             looked: (0, 0),
             happened: Vec::new(),
             load_from: None,
+            calm_from: None,
             peace_from: None,
             settling: settle::Settling::default(),
             is_cut_short: false,
             trials: identity::Trials::default(),
             operator: operator::Operator::default(),
+            rollout: None,
             standby: standby::StandbyPower::default(),
             progress: progress::Watch::default(),
             world,
@@ -174,6 +191,7 @@ impl Director {
             }
             let now = self.sim.elapsed().as_millis() as u64;
             self.world.time.set_ms(now);
+            logs::set_time(now);
             self.report_panics();
             if self.is_cut_short {
                 return false;
@@ -182,6 +200,7 @@ impl Director {
             self.sweep_up();
             self.advance_trials();
             self.advance_operator();
+            self.advance_rollout();
             self.advance_standby();
             self.check_progress();
             self.begin_and_end();
@@ -239,8 +258,12 @@ impl Director {
             Phase::Load => {
                 let from = *self.load_from.get_or_insert(now);
                 // The director waits for the remaining operator steps, which would stop nodes during the last reads.
-                if now >= from + self.world.plan.load_ms && self.operator.is_idle() {
-                    self.make_peace();
+                if self.calm_from.is_none() && now >= from + self.world.plan.load_ms && self.operator.is_idle() {
+                    self.calm_from = Some(now);
+                    self.heal();
+                }
+                if self.calm_from.is_some_and(|from| !self.advance_lasting_fault(now - from)) {
+                    self.end_load();
                 }
                 None
             }
@@ -268,7 +291,7 @@ impl Director {
     }
 
     fn begin_and_end(&mut self) {
-        let Some(from) = self.load_from.filter(|_| self.peace_from.is_none()) else { return };
+        let Some(from) = self.load_from.filter(|_| self.calm_from.is_none()) else { return };
         let now = self.now();
         let over: Vec<Event> = self.running.iter().filter(|(end, _)| now >= *end).map(|(_, event)| *event).collect();
         self.running.retain(|(end, _)| now < *end);
@@ -282,9 +305,7 @@ impl Director {
             events.filter(|event| now >= from + event.at_ms && !seen.contains(&event.id)).copied().collect()
         };
         for event in due {
-            let aimed =
-                if self.world.plan.extras.checks_progress { self.aim_at_leader(event) } else { self.aim(event) };
-            let Some(event) = aimed else { continue };
+            let Some(event) = self.aim(event) else { continue };
             self.happened.push(event.id);
             let began = self.begin(event);
             self.world.trace(format_args!("event {event:?} {}", if began { "begins" } else { "is passed over" }));
@@ -295,14 +316,25 @@ impl Director {
         }
     }
 
-    fn make_peace(&mut self) {
+    /// Gives an event its node. Returns `None` while the event has to wait for one.
+    fn aim(&self, event: Event) -> Option<Event> {
+        let node = match event.aim {
+            Aim::Node => event.node,
+            Aim::Leader => self.any_leader(&event)?,
+            Aim::Point(point) => self.world.ambushes.poll(&event, point)?,
+        };
+        Some(Event { node, ..event })
+    }
+
+    /// Ends all faults.
+    fn heal(&mut self) {
+        self.world.is_calm.store(true, Relaxed);
         let over: Vec<Event> = self.running.drain(..).map(|(_, event)| event).collect();
         over.into_iter().for_each(|event| self.end(event));
         // Ending a crash loop may have scheduled its next crash.
         self.running.clear();
         let now = self.now();
         self.world.time.leap_ms(0);
-        self.peace_from = Some(now);
         for machine in self.world.machines.clone() {
             machine.stalled.store(false, Relaxed);
             machine.disk.set_capacity(None);
@@ -311,7 +343,16 @@ impl Director {
                 self.power.insert(machine.id.0, Power::Down(Some(now)));
             }
         }
+        self.world.trace(format_args!("the faults have ended"));
+    }
+
+    fn end_load(&mut self) {
+        if !self.running.is_empty() {
+            self.heal();
+        }
+        self.peace_from = Some(self.now());
         self.advance_standby();
+        self.start_restore_targets();
         self.world.trace(format_args!("peace"));
         self.world.phase.send_replace(Phase::Healing);
     }

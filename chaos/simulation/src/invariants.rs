@@ -83,6 +83,7 @@ impl Invariants {
         self.members.check(world, &seen);
         self.nodes.check(world, &seen, faults);
         self.tiered.check(world, &seen);
+        world.store.catch_up(world);
     }
 
     /// Compares all entries of all replicas again, because a repair may have changed entries that

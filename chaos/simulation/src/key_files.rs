@@ -13,7 +13,7 @@ use thalweg_types::{KeyName, NodeId};
 use tokio::time::sleep;
 
 use crate::machine::Machine;
-use crate::world::{Phase, World};
+use crate::world::World;
 
 /// The names that are rotated.
 pub(crate) const ROTATED_NAMES: [&str; 2] = [KeyName::DEFAULT, "team"];
@@ -52,7 +52,7 @@ pub(crate) fn key(name: &str, rotations: u8) -> Key {
 
 fn read(world: &World, machine: &Arc<Machine>) -> Vec<Key> {
     let files = world.key_files.lock();
-    let has_faults = world.is_original(machine) && *world.phase.borrow() == Phase::Load;
+    let has_faults = world.is_original(machine) && world.has_faults();
     let newest = files.rotations;
     let lines = match files.loss.filter(|(node, _)| has_faults && *node == machine.id) {
         None => 0..newest + 1,
@@ -66,7 +66,7 @@ fn read(world: &World, machine: &Arc<Machine>) -> Vec<Key> {
 
 /// The keyring of a node that starts. It follows the machine's file until the process ends.
 pub(crate) fn keyring(world: &Arc<World>, machine: &Arc<Machine>) -> Keyring {
-    if world.plan.extras.encryption.is_none() && !world.plan.extras.checks_progress {
+    if world.plan.features.encryption.is_none() && !world.plan.features.checks_progress {
         return Keyring::default();
     }
     let mut random = StdRng::from_seed(machine.entropy()[8..].try_into().expect("32 bytes"));

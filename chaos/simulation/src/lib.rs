@@ -1,5 +1,5 @@
 //! Whole clusters in one process, on a simulated network, clocks, disks and randomness. Everything
-//! follows from one seed.
+//! follows from one plan, which a seed draws.
 //!
 //! ```text
 //!   Plan (from the seed) ──► Director ── steps ──► turmoil: one runtime a machine, one network
@@ -15,25 +15,29 @@
 //! - Nothing here decides what a node does. The nodes run the production code, except for the sockets,
 //!   the disk and the record store, which is in memory and gives RocksDB's guarantees.
 //!
-//! Read the modules in this order: [`plan`] (what a seed stands for), [`machine`] and [`node`] (what
-//! runs), [`director`] (the loop), [`faults`], [`extras`], [`workload`], [`invariants`], [`seed_result`].
-//! Then [`sweep`] and [`shrink`], which run many seeds.
+//! Read the modules in this order: [`plan`] and [`features`] (what a run consists of), [`generator`] (how a seed draws
+//! them), [`machine`] and [`node`] (what runs), [`director`] (the loop), [`faults`], [`marks`], [`workload`],
+//! [`invariants`], [`seed_result`]. Then [`sweep`] and [`shrink`], which run many plans, and [`recorded`].
 
 pub mod bucket;
 pub mod clock;
 pub mod director;
 pub mod elsewhere;
-pub mod extras;
 pub mod faults;
+pub mod features;
+pub mod generator;
 pub mod invariants;
 pub mod key_files;
 pub mod links;
 pub mod logs;
 pub mod machine;
+pub mod marks;
 pub mod network;
 pub mod node;
 pub mod plan;
+mod process;
 pub mod progress;
+pub mod recorded;
 pub mod seed_result;
 pub mod shrink;
 pub mod storage;
@@ -43,6 +47,7 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
-pub use director::run;
-pub use plan::{Plan, Request};
+pub use director::{Files, run};
+pub use generator::Request;
+pub use plan::Plan;
 pub use seed_result::SeedResult;

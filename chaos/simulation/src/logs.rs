@@ -3,12 +3,14 @@
 //! Clients cannot observe every refusal, because nodes and the native producer retry by themselves.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -19,10 +21,17 @@ const REFUSALS_TARGET: &str = "thalweg_shard::topic::stamp";
 /// Partitions and offsets. A process runs one seed, and a run has one topic.
 static REFUSED: Mutex<BTreeSet<(i32, i64)>> = Mutex::new(BTreeSet::new());
 
+/// The time of the printed lines, which matches that of the trace. Reading a clock of the process would change the run.
+static NOW_MS: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) fn set_time(now_ms: u64) {
+    NOW_MS.store(now_ms, Ordering::Relaxed);
+}
+
 /// Starts to watch the logs, and prints those that pass the `RUST_LOG` rules in `printed`. Call it before a run.
 pub fn init(printed: Option<&str>) -> Result<(), ParseError> {
-    // A time stamp would read the simulated clock and so change the run.
-    let printer = tracing_subscriber::fmt::layer().without_time().with_writer(std::io::stderr);
+    let timer: fn(&mut Writer<'_>) -> fmt::Result = |to| write!(to, "{:>8}", NOW_MS.load(Ordering::Relaxed));
+    let printer = tracing_subscriber::fmt::layer().with_timer(timer).with_ansi(false).with_writer(std::io::stderr);
     let printer = printer.with_filter(EnvFilter::try_new(printed.unwrap_or("off"))?);
     let refusals = RefusalWatcher.with_filter(Targets::new().with_target(REFUSALS_TARGET, Level::DEBUG));
     tracing_subscriber::registry().with(printer).with(refusals).init();

@@ -86,6 +86,10 @@ pub struct Machine {
     pub removed: AtomicBool,
     /// Asks the node to shut down.
     pub stop: Notify,
+    /// The last answer of its `/readyz`.
+    pub is_ready: AtomicBool,
+    /// The runtime of its last process.
+    pub runtime: Mutex<Option<tokio::runtime::Id>>,
     /// View of the running node.
     pub view: Mutex<Option<View>>,
     /// Why the last node on this machine ended by itself.
@@ -136,6 +140,8 @@ impl Machine {
             stalled: AtomicBool::new(false),
             removed: AtomicBool::new(false),
             stop: Notify::new(),
+            is_ready: AtomicBool::new(false),
+            runtime: Mutex::default(),
             view: Mutex::default(),
             ended: Mutex::default(),
             boots: AtomicU64::new(0),

@@ -26,6 +26,8 @@ pub const PUBLIC_PORT: u16 = 4567;
 pub const PEER_PORT: u16 = 4568;
 /// Port for Kafka's clients. A real node tells them from others on its public port.
 pub const KAFKA_PORT: u16 = 9092;
+/// Port for the clients of Kinesis, which a real node also serves on its public port.
+pub const KINESIS_PORT: u16 = 4566;
 
 /// All connections of the cluster, registered by the side that opened them.
 #[derive(Clone, Default)]

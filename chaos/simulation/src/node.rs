@@ -24,7 +24,7 @@ use crate::elsewhere::Elsewhere;
 use crate::invariants;
 use crate::key_files;
 use crate::machine::{Machine, View};
-use crate::network::{Accepted, Dialler, KAFKA_PORT, PEER_PORT, PUBLIC_PORT, listen};
+use crate::network::{Accepted, Dialler, KAFKA_PORT, KINESIS_PORT, PEER_PORT, PUBLIC_PORT, listen};
 use crate::plan::Tuning;
 use crate::storage;
 use crate::store::{self, User};
@@ -37,13 +37,14 @@ pub const DATA_DIR: &str = "/data";
 
 /// Interval of the scrub, short enough that stored entries are verified several times in a run.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(20);
-/// Interval of the nodes' own comparisons in the seeds that rebuild replicas, so that many of them meet a snapshot.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval at which the readiness of a node is probed.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs a node until the machine's runtime is dropped. If the node ends by itself, this stores the reason
 /// and waits until the director cleans up.
 pub async fn run(world: Arc<World>, machine: Arc<Machine>) -> turmoil::Result {
     let boot = machine.boots.fetch_add(1, Ordering::Relaxed) + 1;
+    *machine.runtime.lock() = Some(tokio::runtime::Handle::current().id());
     world.trace(format_args!("{} starts, time {boot}", machine.name));
     let reason = match start(&world, &machine).await {
         Ok(core) => live(&world, &machine, core).await,
@@ -59,11 +60,21 @@ async fn live(world: &World, machine: &Machine, core: Core) -> String {
     tokio::select! {
         reason = core.failed() => return reason,
         () = core.controller().restart_due() => return "has to start again".to_owned(),
+        () = probe_readiness(machine, &core) => {}
         () = machine.stop.notified() => {}
     }
+    machine.is_ready.store(false, Ordering::Relaxed);
     world.trace(format_args!("{} is asked to end", machine.name));
     core.shutdown().await;
     "asked to".to_owned()
+}
+
+/// Never returns.
+async fn probe_readiness(machine: &Machine, core: &Core) {
+    loop {
+        machine.is_ready.store(core.ready().is_ok(), Ordering::Relaxed);
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
 }
 
 async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, String> {
@@ -105,23 +116,18 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         outside: outside(world, machine),
         triggers: trigger::node_options(world, machine),
-        compaction: world.plan.extras.compaction.map(CompactionPlan::node_options).unwrap_or_default(),
+        compaction: world.plan.features.compaction.map(CompactionPlan::node_options).unwrap_or_default(),
         stores: Some(store::opener(world, user(world, machine))),
     };
-    let kafka_access = world.plan.extras.serves_kafka().then(|| open_access(&core));
-    let services = core.public_services(&calling, kafka_access.as_ref());
+    let services = core.public_services(&calling, &open_access(&core));
     if let Some(kafka) = services.kafka {
         let connections = listen(KAFKA_PORT).await.map_err(|error| error.to_string())?;
         core.add_task(tokio::spawn(serve_kafka(kafka, connections)));
     }
-    if world.plan.extras.delivery.is_some() {
-        core.add_task(tokio::spawn(services.jobs));
-    }
-    // Lower seeds keep the runs that they had without these tasks.
-    let extras = &world.plan.extras;
-    if extras.tiering.is_some() || extras.serves_kafka() || extras.checks_progress || extras.rebuilds {
-        services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
-    }
+    let kinesis = listen(KINESIS_PORT).await.map_err(|error| error.to_string())?;
+    core.add_task(tokio::spawn(serve(kinesis, services.http.into(), core.stopping())));
+    core.add_task(tokio::spawn(services.jobs));
+    services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     let public_routes = without_access_control(services.routes);
     let peer_routes = core.peer_routes();
     let router = public_routes.clone().into_axum_router();
@@ -158,25 +164,20 @@ fn outside(world: &Arc<World>, machine: &Arc<Machine>) -> Outside {
 
 /// All clusters reach the same storage for tiered records and backups.
 fn user(world: &World, machine: &Arc<Machine>) -> User {
+    let others = [&world.standby, &world.restored, &world.restored_topic];
     match world.is_original(machine) {
         true => User::Original,
-        false if Arc::ptr_eq(machine, &world.standby) => User::Other,
+        false if others.into_iter().any(|other| Arc::ptr_eq(machine, other)) => User::Other,
         false => User::Copy,
     }
-}
-
-/// The zone of the node or client with this number.
-pub(crate) fn zone(number: u64) -> String {
-    format!("zone-{}", number % 3)
 }
 
 /// Calls the other nodes for the clients of this one.
 fn client(world: &World, machine: &Machine) -> Client {
     let mut options = Options::new([format!("{}:{PUBLIC_PORT}", machine.name)]);
     options.connector = Arc::new(Dialler::new(&machine.name, world.connections.clone()));
-    // A trigger writes dead letters with producer ids from this seed, so each run of a node needs another, as it has outside.
-    let run = if world.plan.extras.trigger.is_some() { world.time.now_ms() << 16 } else { 0 };
-    options.seed = Some(world.plan.seed ^ machine.id.0.wrapping_mul(77) ^ run);
+    // Producer ids come from this seed, so each run of a node needs another, as it has outside.
+    options.seed = Some(world.plan.seed ^ machine.id.0.wrapping_mul(77) ^ (world.time.now_ms() << 16));
     Client::connect(options).expect("the endpoint is well formed")
 }
 
@@ -201,7 +202,7 @@ fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
         peer_address: format!("{}:{PEER_PORT}", machine.name),
         public_address: format!("{}:{PUBLIC_PORT}", machine.name),
         admin_address: String::new(),
-        zone: zone(machine.id.0),
+        zone: world.plan.zone(machine.id.0),
     };
     let first_nodes = || (1..=world.plan.nodes).map(|id| format!("node-{id}:{PEER_PORT}")).collect();
     let seeds = machine.seeds.clone().unwrap_or_else(first_nodes);
@@ -215,7 +216,7 @@ fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
             retention_interval: tuning.retention_interval,
             memory: thalweg_server::Budget::new(thalweg_server::MEMORY_BYTES_MIN, 0),
             keyring: key_files::keyring(world, machine),
-            compare_interval: if world.plan.extras.rebuilds { COMPARE_INTERVAL } else { shard.compare_interval },
+            compare_interval: tuning.compare_interval.unwrap_or(shard.compare_interval),
             ..shard
         },
         controller,

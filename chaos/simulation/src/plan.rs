@@ -1,58 +1,42 @@
-//! What a seed stands for: the cluster, the load, and the schedule of faults.
+//! Everything that determines a run: the cluster, the load, the features in use, and the schedule of faults.
 //!
-//! This is swarm testing: each seed enables some kinds of faults and determines how often they occur and
-//! how long they last. So rare combinations occur, and no kind hides the others. The schedule is drawn
-//! before the run; an event that is impossible when its time comes is skipped.
+//! The [generator](crate::generator) draws a plan from a seed, and a plan that once failed is [recorded](crate::recorded).
+//! An event that is impossible when its time comes is skipped.
+//!
+//! Holds: a plan is plain data, and the run depends on nothing else. A new field needs a default that changes no recorded
+//! plan.
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
+use thalweg_marks::Point;
 
-use crate::extras::{self, Extras};
-use crate::faults::{Event, FaultKind, draw};
-use crate::progress;
-
-/// What to simulate.
-#[derive(Clone, Debug, Default)]
-pub struct Request {
-    /// The seed.
-    pub seed: u64,
-    /// Simulated seconds of load and faults; `None` if the seed determines them.
-    pub seconds: Option<u64>,
-    /// Allows only faults of these kinds and enables them all. If empty, the seed determines the kinds.
-    pub only: Vec<FaultKind>,
-    /// Leaves out the additions of higher seeds, see [`extras`].
-    pub plain: bool,
-    /// Numbers of events to leave out.
-    pub without: BTreeSet<u32>,
-    /// Numbers of events to keep; all others are left out.
-    pub keep: Option<BTreeSet<u32>>,
-    /// File for the trace.
-    pub trace: Option<PathBuf>,
-    /// File for the history that the checker judges.
-    pub history: Option<PathBuf>,
-}
+use crate::faults::{Event, FaultKind};
+use crate::features::Features;
+use crate::store::StorePlan;
 
 /// A cluster, a load and a schedule.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// The seed.
+    /// The source of all randomness during the run.
     pub seed: u64,
     /// Number of nodes that form the cluster. Their ids are 1 … n.
     pub nodes: u64,
     /// Number of machines that may join later. Their ids are n + 1 … n + spares.
     pub spares: u64,
+    /// Number of zones. The nodes are assigned to them in turn.
+    pub zones: u64,
     /// Duration of load and faults.
     pub load_ms: u64,
     /// Initial number of shards of the stream.
     pub shards: u32,
     /// Settings of the nodes.
     pub tuning: Tuning,
-    /// What clients do.
+    /// What the clients that every run has do.
     pub load: Load,
+    /// The other clients and operators.
+    pub features: Features,
     /// Maximum latency of messages without a fault, in milliseconds.
     pub latency_ms_max: u64,
     /// Length of a simulation step. Shorter times cannot be distinguished.
@@ -61,16 +45,23 @@ pub struct Plan {
     pub victim: u64,
     /// Initial clock errors in milliseconds, by node.
     pub skew_ms: Vec<i64>,
-    /// Enabled kinds of faults.
-    pub kinds: Vec<FaultKind>,
+    /// How the object storage fails.
+    #[serde(default)]
+    pub store: StorePlan,
+    /// Where the tasks of the nodes are slow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delays: Vec<Delay>,
+    /// A fault of one node that begins when all others have ended. It lasts until the other nodes have shown that they
+    /// serve every shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lasting_fault: Option<Event>,
     /// The events, ordered by time.
     pub events: Vec<Event>,
-    /// Additional clients of higher seeds.
-    pub extras: Extras,
 }
 
-/// Settings of the nodes that depend on the seed.
-#[derive(Clone, Copy, Debug)]
+/// Settings of the nodes.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Tuning {
     /// Size of a segment of the log.
     pub segment_bytes: u64,
@@ -92,6 +83,9 @@ pub struct Tuning {
     pub node_dead_after: Duration,
     /// Interval of the retention checks.
     pub retention_interval: Duration,
+    /// Interval at which leaders compare their replicas; `None` for that of a real node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compare_interval: Option<Duration>,
 }
 
 impl Tuning {
@@ -106,8 +100,9 @@ impl Tuning {
     }
 }
 
-/// What clients do.
-#[derive(Clone, Copy, Debug)]
+/// What the producers and readers of the Rust client do.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Load {
     /// Number of idempotent producers.
     pub producers: u32,
@@ -119,6 +114,9 @@ pub struct Load {
     pub hot_percent: u32,
     /// Maximum size of a record.
     pub record_bytes_max: usize,
+    /// Maximum number of records in a batch. A producer has several batches in flight only if they are full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_records_max: Option<usize>,
     /// Time after which a producer gives up a record.
     pub delivery_deadline: Duration,
     /// Number of readers that follow the stream.
@@ -129,87 +127,40 @@ pub struct Load {
     pub slow_reader_ms: u64,
 }
 
+/// Random pauses of the tasks that reach a point in the code of a node.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Delay {
+    /// Where the tasks pause.
+    #[serde(with = "crate::marks::point_name")]
+    pub point: Point,
+    /// Percentage of the tasks that pause.
+    pub percent: u32,
+    /// The longest pause.
+    pub ms_max: u64,
+}
+
 impl Plan {
-    /// The plan of a seed.
-    pub fn of(request: &Request) -> Plan {
-        let mut random = StdRng::seed_from_u64(request.seed ^ 0x7468_616c_7765_6701);
-        let nodes = [3, 3, 3, 4, 5][random.random_range(0..5)];
-        let drawn_seconds = random.random_range(60..=180);
-        let load_ms = request.seconds.unwrap_or(drawn_seconds) * 1_000;
-        let mut plan = Plan {
-            seed: request.seed,
-            nodes,
-            spares: 2,
-            load_ms,
-            shards: random.random_range(1..=4),
-            tuning: tuning(&mut random),
-            load: load(&mut random),
-            latency_ms_max: random.random_range(1..=8),
-            tick_ms: [5, 10, 20][(request.seed % 3) as usize],
-            victim: random.random_range(1..=nodes),
-            skew_ms: Vec::new(),
-            kinds: Vec::new(),
-            events: Vec::new(),
-            extras: Extras::default(),
-        };
-        let skewed = random.random_bool(0.3);
-        plan.skew_ms =
-            (0..nodes + plan.spares).map(|_| if skewed { random.random_range(-3_000..3_000) } else { 0 }).collect();
-        plan.kinds = if request.only.is_empty() { swarm(&mut random) } else { request.only.clone() };
-        plan.events = draw(&mut random, &plan);
-        if !request.plain && progress::SEEDS.contains(&plan.seed) {
-            progress::replace_plan(&mut plan, request);
-        } else if !request.plain {
-            extras::add(&mut plan, &request.only);
-        }
-        plan.events.retain(|event| !request.without.contains(&event.id));
-        if let Some(keep) = &request.keep {
-            plan.events.retain(|event| keep.contains(&event.id));
-        }
-        plan
+    /// The zone of the node or client with this number.
+    pub(crate) fn zone(&self, number: u64) -> String {
+        format!("zone-{}", number % self.zones)
+    }
+
+    /// Whether the schedule has an event of this kind.
+    pub(crate) fn has(&self, kind: FaultKind) -> bool {
+        self.events.iter().any(|event| event.kind == kind)
+    }
+
+    /// About how many records are written to the stream under load per second.
+    pub(crate) fn records_per_second(&self) -> u32 {
+        let Features { plain_producers, pipelined_producers, sdk_producers, .. } = self.features;
+        let thin = 20 * (plain_producers + sdk_producers) + 80 * pipelined_producers;
+        self.load.producers * self.load.records_per_second + thin
     }
 
     /// The limit of the pause between two requests of a burst. Requests of one step have the same arrival time, so a
     /// trim can only divide a burst that lasts several steps.
     pub(crate) fn burst_gap_ms_max(&self, usual_ms: u64) -> u64 {
-        if self.extras.rebuilds { 2 * self.tick_ms } else { usual_ms }
-    }
-}
-
-fn swarm(random: &mut StdRng) -> Vec<FaultKind> {
-    let share = random.random_range(0.1..0.6);
-    FaultKind::first().filter(|_| random.random_bool(share)).collect()
-}
-
-fn tuning(random: &mut StdRng) -> Tuning {
-    const KIB: u64 = 1024;
-    let segment_bytes = [512, 768, 1024][random.random_range(0..3)] * KIB;
-    let cache_bytes = [8, 64, 1024][random.random_range(0..3)] * KIB;
-    let move_bytes = [16, 64, 256][random.random_range(0..3)] * KIB;
-    Tuning {
-        segment_bytes,
-        cache_bytes,
-        move_bytes,
-        hot_tail_bytes: 4 * move_bytes,
-        wal_bytes_max: 2048 * KIB * KIB,
-        reserve_bytes: 4 * segment_bytes,
-        queue_bytes_max: 512 * KIB * KIB,
-        batch_bytes_max: segment_bytes / 8,
-        node_dead_after: Duration::from_secs(random.random_range(15..60)),
-        retention_interval: Duration::from_secs(random.random_range(2..20)),
-    }
-}
-
-fn load(random: &mut StdRng) -> Load {
-    Load {
-        producers: random.random_range(1..=3),
-        records_per_second: [2, 5, 10, 20][random.random_range(0..4)],
-        keys: [1, 8, 32][random.random_range(0..3)],
-        hot_percent: [0, 0, 90][random.random_range(0..3)],
-        record_bytes_max: [40, 200, 2_000][random.random_range(0..3)],
-        delivery_deadline: Duration::from_secs([2, 10, 60][random.random_range(0..3)]),
-        tails: random.random_range(1..=2),
-        catch_ups: random.random_range(0..=1),
-        slow_reader_ms: [0, 0, 500][random.random_range(0..3)],
+        if self.has(FaultKind::Trim) { 2 * self.tick_ms } else { usual_ms }
     }
 }

@@ -1,25 +1,24 @@
-//! The seeds that check progress *during* a fault: their plans, and the limits on how long a client may wait.
+//! The plans that check progress *during* a fault, and the limits on how long a client may wait.
 //!
-//! Other seeds combine faults until no majority is left, so they can check progress only after the last one. These
-//! seeds have one fault at a time. [Probes](crate::workload::progress) call every shard through every node, and the
-//! director compares their waits with the limits after every step.
+//! Other plans combine faults until no majority is left, so they can check progress only after the last one. These plans
+//! have one fault at a time, or a second one that only slows another node down. [Probes](crate::workload::progress) call
+//! every shard through every node, and the director compares their waits with the limits after every step.
 
 use std::time::Duration;
 
+use rand::Rng;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use thalweg_checker::progress::{FAILOVER_MS, RECOVERY_MS, STALL_MS};
 use thalweg_types::ShardId;
 
-use crate::faults::{Event, FaultKind};
-use crate::plan::{Plan, Request};
+use crate::faults::{Aim, Event, FaultKind};
+use crate::features::Feature;
+use crate::generator::{Request, one_of};
+use crate::plan::Plan;
 
-/// The seeds.
-pub const SEEDS: std::ops::Range<u64> = 15_000_000..16_000_000;
-/// From this seed on, the probes read from nearby replicas, and have to fall back from the affected one.
-const ZONE_SEED: u64 = 15_500_000;
-/// Consecutive seeds begin with each of these faults in turn.
-pub const KINDS: [FaultKind; 13] = [
+/// The faults during which progress is checked.
+pub const KINDS: [FaultKind; 14] = [
+    FaultKind::RollingRestart,
     FaultKind::DiskFull,
     FaultKind::SyncStall,
     FaultKind::OldKeyFile,
@@ -39,8 +38,10 @@ const FIRST_FAULT_MS: u64 = 8_000;
 const FAULT_MS: u64 = 20_000;
 /// Time from the beginning of one fault to that of the next.
 const PERIOD_MS: u64 = 40_000;
-/// Enough for three faults.
-const LOAD_SECONDS: u64 = 110;
+/// The chance that another node is slow during a fault.
+const SECOND_FAULT_CHANCE: f64 = 0.25;
+/// Each node probes each shard, which would be costly with more.
+const SHARDS_MAX: u64 = 5;
 
 /// One kind of call to one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,34 +52,40 @@ pub struct Probe {
     pub(crate) shard: ShardId,
 }
 
-/// Replaces the cluster and the schedule that were drawn for one of [`SEEDS`].
-pub(crate) fn replace_plan(plan: &mut Plan, request: &Request) {
-    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x7072_6f67_7265_7373);
-    plan.extras.checks_progress = true;
-    plan.extras.has_zones = plan.seed >= ZONE_SEED;
-    plan.nodes = [3, 5][plan.seed as usize % 2];
-    plan.shards = plan.nodes as u32;
-    plan.spares = 0;
-    plan.victim = 1;
-    plan.load_ms = request.seconds.unwrap_or(LOAD_SECONDS) * 1_000;
+/// Whether a plan that checks progress can have this feature. The others consist of faults.
+pub(crate) fn allows(feature: Feature) -> bool {
+    !matches!(feature, Feature::Encryption | Feature::Delays | Feature::LastingFault)
+}
+
+/// Adds the probes to a plan, and replaces its events.
+pub(crate) fn replace_schedule(plan: &mut Plan, random: &mut StdRng, request: &Request) {
+    plan.features.checks_progress = true;
+    plan.shards = plan.nodes.min(SHARDS_MAX) as u32;
+    let last_fault_ms = FIRST_FAULT_MS + one_of(random, &[0, 0, PERIOD_MS]);
+    plan.load_ms = request.seconds.map_or(last_fault_ms + FAULT_MS + 2_000, |seconds| seconds * 1_000);
     plan.tuning.node_dead_after = Duration::from_millis(3 * FAULT_MS);
     // Behind a stalled disk, the probes alone fill this queue within seconds.
     plan.tuning.queue_bytes_max = 16 * 1024;
-    plan.kinds = KINDS.to_vec();
-    // Leaders return for a while after a fault, so a fault that must move no leader can only be the first.
-    let later: Vec<FaultKind> = KINDS.into_iter().filter(|kind| !affects_all(*kind)).collect();
-    let event = |id: u32| {
-        let kind = match id {
-            0 => KINDS[(plan.seed - SEEDS.start) as usize % KINDS.len()],
-            _ => later[random.random_range(0..later.len())],
-        };
-        let at_ms = FIRST_FAULT_MS + u64::from(id) * PERIOD_MS + random.random_range(0..1_000);
+    plan.events.clear();
+    let kinds = if request.faults.is_empty() { &KINDS[..] } else { &request.faults };
+    for period_ms in (FIRST_FAULT_MS..plan.load_ms).step_by(PERIOD_MS as usize) {
+        let kind = one_of(random, kinds);
+        // Leaders return for a while after a fault, so a fault that must move no leader can only be the first.
+        if affects_all(kind) && period_ms > FIRST_FAULT_MS {
+            continue;
+        }
         // With an odd number `Hold` affects one link, and with a small one `DiskFull` leaves less than the reserve.
         let dice = u64::from(random.random::<u32>()) | u64::from(kind == FaultKind::Hold);
-        Event { id, kind, at_ms, for_ms: FAULT_MS, node: 1, dice }
-    };
-    let events = (0..).map(event).take_while(|event| event.at_ms < plan.load_ms);
-    plan.events = events.filter(|event| request.only.is_empty() || request.only.contains(&event.kind)).collect();
+        let at_ms = period_ms + random.random_range(0..1_000);
+        let id = plan.events.len() as u32;
+        let fault = Event { id, kind, at_ms, for_ms: FAULT_MS, node: 1, dice, aim: Aim::Leader };
+        plan.events.push(fault);
+        if !affects_all(kind) && random.random_bool(SECOND_FAULT_CHANCE) {
+            let node = random.random_range(1..=plan.nodes);
+            let kind = one_of(random, &[FaultKind::SlowDisk, FaultKind::FarNode]);
+            plan.events.push(Event { id: id + 1, kind, node, aim: Aim::Node, ..fault });
+        }
+    }
 }
 
 /// Whether the fault affects all nodes equally, so that it must cause no election.
@@ -91,14 +98,16 @@ pub(crate) fn requires_hand_over(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::DiskFull | FaultKind::SyncStall | FaultKind::OldKeyFile | FaultKind::FarNode)
 }
 
-/// The limit on a probe's wait when the fault has lasted this long; `None` if there is no limit.
-pub(crate) fn wait_ms_max(fault: &Event, lasted_ms: u64, probe: Probe) -> Option<u64> {
+/// The limit on a probe's wait when the fault has lasted this long; `None` if there is no limit. A quick failover is only
+/// required if the fault `is_alone`.
+pub(crate) fn wait_ms_max(fault: &Event, is_alone: bool, lasted_ms: u64, probe: Probe) -> Option<u64> {
     let has_stopped = matches!(fault.kind, FaultKind::Kill | FaultKind::SilentPowerCut);
     let is_unready = has_stopped || matches!(fault.kind, FaultKind::OldKeyFile | FaultKind::CutOffFromPeers);
     match probe.via {
         _ if fault.kind == FaultKind::DiskFullAll => None,
         Some(node) if node == fault.node && is_unready => None,
-        Some(_) if has_stopped => Some(FAILOVER_MS),
+        via if fault.kind == FaultKind::RollingRestart => via.is_none().then_some(STALL_MS),
+        Some(_) if has_stopped && is_alone => Some(FAILOVER_MS),
         _ => (lasted_ms > RECOVERY_MS).then_some(STALL_MS),
     }
 }

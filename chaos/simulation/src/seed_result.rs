@@ -13,6 +13,8 @@ pub struct SeedResult {
     pub seed: u64,
     /// Violated invariants.
     pub violations: Vec<Violation>,
+    /// Whether a wrong assertion of openraft has ended the run before its history could be judged.
+    pub is_cut_short: bool,
     /// Faults, operations and their effects, each with the number of occurrences.
     pub coverage: BTreeMap<String, u64>,
     /// Numbers of the events that took place.
@@ -33,18 +35,6 @@ pub struct SeedResult {
     pub acked_unjudged: u64,
     /// Hash of the trace, and its number of lines.
     pub trace: (u64, u64),
-}
-
-impl SeedResult {
-    /// Whether no invariant was violated.
-    pub fn is_clean(&self) -> bool {
-        self.violations.is_empty()
-    }
-
-    /// Name of the first violated invariant. Shrinking looks for runs that violate it too.
-    pub fn signature(&self) -> Option<String> {
-        self.violations.first().map(|first| first.invariant.clone())
-    }
 }
 
 /// CPU time of this process so far, in milliseconds.

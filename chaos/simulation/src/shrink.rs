@@ -1,107 +1,91 @@
-//! Finds the fewest faults with which a seed still violates the same invariant.
+//! Finds a smaller plan that still violates the same invariant.
 //!
-//! This is delta debugging over the events of the schedule. It leaves out halves, quarters and so on as
-//! long as the run still fails in the same way. The other events keep their numbers and times.
+//! It leaves out one feature after the other. Then it leaves out halves, quarters and so on of the events (delta
+//! debugging), and ends the load soon after the last one. The other events keep their numbers and times.
 
-use crate::plan::{Plan, Request};
-use crate::seed_result::SeedResult;
-use crate::sweep::one;
+use crate::plan::Plan;
+use crate::process;
+use crate::recorded::Recorded;
 
 /// Maximum number of runs.
 const RUNS_MAX: usize = 200;
 /// Duration of the load after the last event.
-const AFTERMATH_MS: u64 = 15_000;
+const AFTERMATH_MS: u64 = 10_000;
+
+/// Each leaves out one part of a plan.
+const REMOVALS: &[fn(&mut Plan)] = &[
+    |plan| plan.features.failover = None,
+    |plan| plan.features.backs_up = false,
+    |plan| plan.features.compaction = None,
+    |plan| plan.features.has_kafka = false,
+    |plan| plan.features.changes_topic = false,
+    |plan| plan.features.tiering = None,
+    |plan| plan.features.encryption = None,
+    |plan| plan.features.tables = None,
+    |plan| plan.features.delivery = None,
+    |plan| plan.features.trigger = None,
+    |plan| plan.features.queue = None,
+    |plan| plan.features.workers = 0,
+    |plan| plan.features.sdk_producers = 0,
+    |plan| plan.features.pipelined_producers = 0,
+    |plan| plan.features.plain_producers = 0,
+    |plan| plan.features.has_zones = false,
+    |plan| plan.lasting_fault = None,
+    |plan| plan.delays.clear(),
+    |plan| plan.events.clear(),
+];
 
 struct Shrinking {
-    request: Request,
-    signature: String,
+    /// The smallest plan that is known to fail, and how it fails.
+    smallest: Recorded,
+    invariant: String,
     runs: usize,
 }
 
-/// Shrinks a seed and prints the progress. Returns `false` if the seed fails.
-pub fn run(request: &Request) -> Result<bool, String> {
-    let whole = simulate(request, None, None).ok_or("the seed has no outcome")?;
-    let Some(signature) = whole.signature() else {
-        println!("seed {} does not fail", request.seed);
-        return Ok(true);
-    };
-    println!("seed {} violates `{signature}` with {} events", request.seed, whole.events.len());
-    let mut shrinking = Shrinking { request: request.clone(), signature, runs: 0 };
-    let events = shrinking.shorten(whole.events);
-    let seconds = shrinking.shorten_time(&events);
-    let list: Vec<String> = events.iter().map(u32::to_string).collect();
-    let seconds = seconds.map(|seconds| format!(" --seconds {seconds}")).unwrap_or_default();
-    let keep = if list.is_empty() { " --only none".to_owned() } else { format!(" --keep {}", list.join(",")) };
-    println!("after {} runs, {} events are left:", shrinking.runs, events.len());
-    for event in Plan::of(request).events.iter().filter(|event| events.contains(&event.id)) {
-        println!("    {event:?}");
+/// Shrinks a plan, and prints the progress to stderr. Returns `None` if the plan does not fail.
+pub fn run(plan: Plan) -> Option<Recorded> {
+    let result = process::run(&plan);
+    let first = result.violations.first()?;
+    eprintln!("the plan violates `{}` with {} events", first.invariant, result.events.len());
+    let smallest = Recorded { cause: first.to_string(), plan };
+    let mut shrinking = Shrinking { smallest, invariant: first.invariant.clone(), runs: 0 };
+    shrinking.attempt(|plan| plan.events.retain(|event| result.events.contains(&event.id)));
+    for removal in REMOVALS {
+        shrinking.attempt(removal);
     }
-    let plain = if request.plain { " --plain" } else { "" };
-    println!("make simulate-seed ARGS=\"--seed {}{plain}{seconds}{keep}\"", request.seed);
-    Ok(false)
+    shrinking.remove_events();
+    shrinking.attempt(|plan| {
+        let last_ms = plan.events.iter().map(|event| event.at_ms).max().unwrap_or(0);
+        plan.load_ms = plan.load_ms.min(last_ms + AFTERMATH_MS);
+    });
+    Some(shrinking.smallest)
 }
 
 impl Shrinking {
-    fn fails(&mut self, events: &[u32], seconds: Option<u64>) -> bool {
+    /// Keeps a change if the plan still fails with it. Returns whether it does.
+    fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
+        let mut plan = self.smallest.plan.clone();
+        change(&mut plan);
+        if self.runs >= RUNS_MAX || format!("{plan:?}") == format!("{:?}", self.smallest.plan) {
+            return false;
+        }
         self.runs += 1;
-        let outcome = simulate(&self.request, Some(events), seconds);
-        let found = outcome
-            .is_some_and(|outcome| outcome.violations.iter().any(|violation| violation.invariant == self.signature));
-        println!("  {:>3}: {} events: {}", self.runs, events.len(), if found { "fails" } else { "passes" });
-        found
+        let found = process::run(&plan).violations.into_iter().find(|found| found.invariant == self.invariant);
+        let outcome = if found.is_some() { "fails" } else { "passes" };
+        eprintln!("  {:>3}: {} events: {outcome}", self.runs, plan.events.len());
+        found.map(|found| self.smallest = Recorded { cause: found.to_string(), plan }).is_some()
     }
 
-    fn shorten(&mut self, mut events: Vec<u32>) -> Vec<u32> {
-        let mut parts = 2;
-        while events.len() > 1 && self.runs < RUNS_MAX {
-            let size = events.len().div_ceil(parts);
-            let without = (0..parts).map(|part| {
-                let kept = events.iter().enumerate().filter(|(at, _)| at / size != part);
-                kept.map(|(_, event)| *event).collect::<Vec<u32>>()
-            });
-            let candidates: Vec<Vec<u32>> = without.filter(|kept| kept.len() < events.len()).collect();
-            match candidates.into_iter().find(|kept| self.fails(kept, None)) {
-                Some(kept) => {
-                    events = kept;
-                    parts = (parts - 1).max(2);
+    fn remove_events(&mut self) {
+        let mut size = self.smallest.plan.events.len().div_ceil(2);
+        while size > 0 {
+            let mut at = 0;
+            while at < self.smallest.plan.events.len() {
+                if !self.attempt(|plan| drop(plan.events.drain(at..plan.events.len().min(at + size)))) {
+                    at += size;
                 }
-                None if size == 1 => break,
-                None => parts = (parts * 2).min(events.len()),
             }
+            size /= 2;
         }
-        if events.len() == 1 && self.fails(&[], None) {
-            events.clear();
-        }
-        events
     }
-
-    fn shorten_time(&mut self, events: &[u32]) -> Option<u64> {
-        let plan = Plan::of(&self.request);
-        let last = plan.events.iter().filter(|event| events.contains(&event.id)).map(|event| event.at_ms).max();
-        let seconds = (last.unwrap_or(0) + AFTERMATH_MS).div_ceil(1_000);
-        (seconds * 1_000 < plan.load_ms && self.fails(events, Some(seconds))).then_some(seconds)
-    }
-}
-
-fn simulate(request: &Request, keep: Option<&[u32]>, seconds: Option<u64>) -> Option<SeedResult> {
-    let mut arguments = vec!["--seed".to_owned(), request.seed.to_string()];
-    if let Some(seconds) = seconds.or(request.seconds) {
-        arguments.extend(["--seconds".to_owned(), seconds.to_string()]);
-    }
-    if request.plain {
-        arguments.push("--plain".to_owned());
-    }
-    if !request.only.is_empty() {
-        let names: Vec<String> = request.only.iter().map(|kind| kind.name()).collect();
-        arguments.extend(["--only".to_owned(), names.join(",")]);
-    }
-    match keep {
-        Some([]) => arguments.extend(["--only".to_owned(), "none".to_owned()]),
-        Some(keep) => {
-            let list: Vec<String> = keep.iter().map(u32::to_string).collect();
-            arguments.extend(["--keep".to_owned(), list.join(",")]);
-        }
-        None => {}
-    }
-    one(&arguments).ok()
 }

@@ -11,6 +11,8 @@ pub mod encryption;
 pub mod failover;
 pub mod finale;
 pub mod kafka;
+mod kinesis;
+mod lasting;
 pub mod operations;
 mod pipelined;
 pub mod plain;
@@ -31,10 +33,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::EncryptionMode;
-use thalweg_client::{CallError, Client, CreateStream, ListShards, Options, ShardDescription, StreamName};
+use thalweg_client::{CallError, Client, Connector, CreateStream, ListShards, Options, ShardDescription, StreamName};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tonic::transport::{Channel, Endpoint};
 
+use crate::faults::FaultKind;
+use crate::features::Features;
 use crate::network::{Dialler, PUBLIC_PORT};
 use crate::world::{Phase, World};
 
@@ -43,6 +48,9 @@ pub const APP: &str = "app";
 
 /// Number of replicas of a shard.
 pub const REPLICATION: u32 = 3;
+
+/// A retention that is longer than all the time that passes in a run.
+const LASTING_RETENTION_HOURS: u32 = 365 * 24;
 
 /// The stream under load.
 pub fn stream() -> StreamName {
@@ -66,9 +74,15 @@ pub fn client_of(world: &World, from: &str, machines: impl IntoIterator<Item = S
     options.connector = Arc::new(Dialler::new(from, world.connections.clone()));
     options.seed = Some(world.plan.seed.wrapping_mul(31) ^ number);
     // With one fault at a time, only the zone of the affected node is interesting.
-    let zone = crate::node::zone(if world.plan.extras.checks_progress { world.plan.victim } else { number });
-    options.zone = world.plan.extras.has_zones.then_some(zone);
+    let zone = world.plan.zone(if world.plan.features.checks_progress { world.plan.victim } else { number });
+    options.zone = world.plan.features.has_zones.then_some(zone).inspect(|_| world.cover("client in a zone"));
     Client::connect(options).expect("the endpoints are well formed")
+}
+
+/// A new connection from the clients' machine to a port of a node.
+async fn channel(world: &World, node: u64, port: u16) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(format!("http://node-{node}:{port}")).expect("a valid address");
+    Dialler::new(APP, world.connections.clone()).connect(endpoint).await
 }
 
 /// The open shards of the stream under load.
@@ -96,59 +110,59 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     for number in 0..world.plan.load.catch_ups {
         tokio::spawn(readers::catch_up(world.clone(), number));
     }
-    if world.plan.extras.probes_latest {
+    if world.plan.features.probes_latest {
         tokio::spawn(probes::probe_latest(world.clone()));
     }
-    if world.plan.extras.misdirects {
+    if world.plan.features.misdirects {
         tokio::spawn(probes::misdirect(world.clone()));
     }
-    for number in 0..world.plan.extras.plain_producers {
-        producing.push(match world.plan.extras.has_zones {
-            true => tokio::spawn(pipelined::produce(world.clone(), number)),
-            false => tokio::spawn(plain::produce(world.clone(), number)),
-        });
+    let Features { plain_producers, pipelined_producers, sdk_producers, .. } = world.plan.features;
+    for number in 0..plain_producers {
+        producing.push(tokio::spawn(plain::produce(world.clone(), number)));
     }
-    if world.plan.extras.rebuilds {
+    for number in plain_producers..plain_producers + pipelined_producers {
+        producing.push(tokio::spawn(pipelined::produce(world.clone(), number)));
+    }
+    for number in 0..sdk_producers {
+        producing.push(tokio::task::spawn_local(kinesis::produce(world.clone(), number)));
+    }
+    if world.plan.has(FaultKind::Trim) {
         tokio::spawn(trims::operate(world.clone()));
     }
-    if let Some(plan) = world.plan.extras.trigger {
+    if let Some(plan) = world.plan.features.trigger {
         tokio::spawn(trigger::operate(world.clone(), plan));
     }
-    if let Some(plan) = world.plan.extras.queue {
+    if let Some(plan) = world.plan.features.queue {
         tokio::spawn(queue::work(world.clone(), plan));
     }
-    if world.plan.extras.workers > 0 {
+    if world.plan.features.workers > 0 {
         tokio::spawn(workers::work(world.clone()));
     }
-    if let Some(plan) = world.plan.extras.delivery {
+    if let Some(plan) = world.plan.features.delivery {
         tokio::spawn(delivery::deliver(world.clone(), plan));
     }
-    if let Some(plan) = world.plan.extras.tables {
+    if let Some(plan) = world.plan.features.tables {
         producing.push(tokio::spawn(tables::contend(world.clone(), plan)));
     }
-    if world.plan.extras.has_kafka {
+    if world.plan.features.has_kafka {
         producing.push(tokio::spawn(kafka::run(world.clone())));
     }
-    if let Some(plan) = world.plan.extras.compaction {
+    if let Some(plan) = world.plan.features.compaction {
         producing.push(tokio::task::spawn_local(kafka::compacted::run(world.clone(), plan)));
     }
-    if let Some(plan) = world.plan.extras.tiering {
+    if let Some(plan) = world.plan.features.tiering {
         tokio::spawn(tiering::operate(world.clone(), plan));
     }
-    if let Some(plan) = world.plan.extras.encryption {
+    if let Some(plan) = world.plan.features.encryption {
         producing.push(tokio::task::spawn_local(encryption::operate(world.clone(), plan)));
     }
-    if world.plan.extras.checks_progress {
+    if world.plan.features.checks_progress {
         producing.push(tokio::task::spawn_local(progress::probe(world.clone())));
     }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));
-    // A seed has at most one of them.
-    let drills = async {
-        backup::drill(&world).await;
-        failover::drill(&world).await;
-    };
-    tokio::join!(finish(&world, &ops, producing), Box::pin(drills));
+    tokio::spawn(lasting::check(world.clone()));
+    tokio::join!(finish(&world, &ops, producing), Box::pin(backup::drill(&world)), Box::pin(failover::drill(&world)));
     replicas::compare(&world).await;
     world.phase.send_replace(Phase::Done);
     Ok(())
@@ -168,10 +182,10 @@ async fn finish(world: &Arc<World>, ops: &Client, producing: Vec<JoinHandle<()>>
 }
 
 async fn prepare(world: &World, ops: &Client) {
-    if let Some(plan) = world.plan.extras.encryption {
+    if let Some(plan) = world.plan.features.encryption {
         Box::pin(encryption::prepare(world, ops, plan)).await;
     }
-    if world.plan.extras.checks_progress {
+    if world.plan.features.checks_progress {
         encryption::set_mode(world, ops, EncryptionMode::All).await;
     }
     let settings = CreateStream {
@@ -182,10 +196,10 @@ async fn prepare(world: &World, ops: &Client) {
     create(world, ops, &stream(), settings).await;
     world.recorder.retention(0, now_ns(), 24);
     world.trace(format_args!("app: the stream is there"));
-    if world.plan.extras.has_kafka {
+    if world.plan.features.has_kafka {
         kafka::prepare(world, ops).await;
     }
-    if let Some(plan) = world.plan.extras.compaction {
+    if let Some(plan) = world.plan.features.compaction {
         kafka::compacted::prepare(world, ops, plan).await;
     }
 }

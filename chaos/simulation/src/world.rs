@@ -1,8 +1,9 @@
 //! State that the director, the nodes and the clients of one run share.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -17,12 +18,14 @@ use crate::elsewhere::Output;
 use crate::invariants::tiered::TierHistory;
 use crate::key_files::KeyFiles;
 use crate::machine::Machine;
+use crate::marks::Ambushes;
 use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
 use crate::progress::Probe;
 use crate::store::ObjectStorage;
 use crate::trace::Trace;
 use crate::workload::failover::Failover;
+use crate::workload::kafka::Ledgers;
 use crate::workload::operations::Operation;
 use crate::workload::recorder::Recorder;
 use crate::workload::workers::Handling;
@@ -40,6 +43,17 @@ pub enum Phase {
     Done,
 }
 
+/// State of the [lasting fault](Plan::lasting_fault).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lasting {
+    /// It has not begun.
+    Awaited,
+    /// The clients are checking the cluster.
+    Active,
+    /// The director may end it.
+    Judged,
+}
+
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
@@ -49,6 +63,12 @@ pub struct Violation {
     pub at_ms: u64,
     /// What was found.
     pub detail: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.invariant, self.detail)
+    }
 }
 
 /// Maximum number of violations that are recorded for each invariant.
@@ -82,11 +102,17 @@ pub struct World {
     pub store: ObjectStorage,
     /// The cuts of shards, and the changes of their objects.
     pub tiered: TierHistory,
-    /// The only machine of the cluster into which a backup is restored, or which follows the backups.
+    /// What Kafka's clients know of their streams.
+    pub(crate) kafka: Ledgers,
+    /// The only machine of the cluster into which a whole backup is restored.
+    pub restored: Arc<Machine>,
+    /// The only machine of the cluster into which the compacted topic is restored.
+    pub restored_topic: Arc<Machine>,
+    /// The only machine of the cluster that follows the backups.
     pub standby: Arc<Machine>,
-    /// What clients have seen of that cluster after it was opened.
+    /// What clients have seen of the standby after it was opened.
     pub failover: Failover,
-    /// What the jobs of that cluster and of copies have done. A cluster is here once its jobs are released.
+    /// What the jobs of other clusters and of copies have done. A cluster is here once its jobs are released.
     pub elsewhere: Mutex<BTreeMap<String, Output>>,
     /// The key files of the machines.
     pub key_files: Mutex<KeyFiles>,
@@ -94,6 +120,12 @@ pub struct World {
     pub waiting_since_ms: Mutex<BTreeMap<Probe, u64>>,
     /// Phase of the run.
     pub phase: watch::Sender<Phase>,
+    /// Whether the scheduled faults have ended. The load continues while the lasting fault is checked.
+    pub is_calm: AtomicBool,
+    /// State of the lasting fault.
+    pub lasting: watch::Sender<Lasting>,
+    /// The events that wait for a node at a point in its code.
+    pub ambushes: Ambushes,
     /// Sends operations to the clients.
     pub operations: mpsc::UnboundedSender<Operation>,
     /// The receiving end of `operations`, until the clients take it.
@@ -119,9 +151,12 @@ impl World {
             clock.jump_ms(plan.skew_ms[id as usize - 1]);
             Arc::new(Machine::new(NodeId(id), clock, plan.seed.wrapping_mul(1_000_003) ^ id))
         };
-        let mut standby = Machine::new(NodeId(1), SimClock::new(time.clone()), plan.seed);
-        standby.name = "standby".to_owned();
-        standby.seeds = Some(vec![format!("standby:{PEER_PORT}")]);
+        let other_cluster = |name: &str| {
+            let mut machine = Machine::new(NodeId(1), SimClock::new(time.clone()), plan.seed ^ name.len() as u64);
+            machine.name = name.to_owned();
+            machine.seeds = Some(vec![format!("{name}:{PEER_PORT}")]);
+            Arc::new(machine)
+        };
         let (operations, to_do) = mpsc::unbounded_channel();
         Arc::new(World {
             trace: Trace::new(time.clone(), file),
@@ -135,12 +170,18 @@ impl World {
             bucket: Bucket::new(plan.seed),
             store: ObjectStorage::new(plan.seed),
             tiered: TierHistory::default(),
-            standby: Arc::new(standby),
+            kafka: Ledgers::default(),
+            restored: other_cluster("restored"),
+            restored_topic: other_cluster("restored-topic"),
+            standby: other_cluster("standby"),
             failover: Failover::default(),
             elsewhere: Mutex::default(),
-            key_files: Mutex::new(KeyFiles { rotations: plan.extras.checks_progress.into(), ..KeyFiles::default() }),
+            key_files: Mutex::new(KeyFiles { rotations: plan.features.checks_progress.into(), ..KeyFiles::default() }),
             waiting_since_ms: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),
+            is_calm: AtomicBool::new(false),
+            lasting: watch::Sender::new(Lasting::Awaited),
+            ambushes: Ambushes::default(),
             operations,
             to_do: Mutex::new(Some(to_do)),
             shards: Mutex::default(),
@@ -157,6 +198,16 @@ impl World {
     /// Writes a line into the trace.
     pub fn trace(&self, what: std::fmt::Arguments<'_>) {
         self.trace.line(what);
+    }
+
+    /// Whether faults may begin: the load has started, and the scheduled faults have not ended.
+    pub fn has_faults(&self) -> bool {
+        *self.phase.borrow() == Phase::Load && !self.is_calm.load(Ordering::Relaxed)
+    }
+
+    /// Whether something has occurred.
+    pub fn has_covered(&self, what: &str) -> bool {
+        self.coverage.lock().contains_key(what)
     }
 
     /// Counts an occurrence of `what`.

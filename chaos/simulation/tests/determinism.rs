@@ -5,13 +5,13 @@ use std::process::Command;
 
 use thalweg_simulation::SeedResult;
 
-// The suite `simulation` also repeats whole runs.
+// The suite `simulation` also repeats whole runs, with all features.
 const SEEDS: [u64; 2] = [1, 2];
 const SECONDS: &str = "10";
 
 fn simulate(seed: u64, trace: &Path) -> SeedResult {
     let output = Command::new(env!("CARGO_BIN_EXE_thalweg-simulate"))
-        .args(["--json", "--seconds", SECONDS, "--seed", &seed.to_string(), "--trace"])
+        .args(["--json", "--scenario", "log", "--seconds", SECONDS, "--seed", &seed.to_string(), "--trace"])
         .arg(trace)
         .output()
         .expect("the simulation starts");

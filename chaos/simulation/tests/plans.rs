@@ -1,128 +1,91 @@
-//! The plan that a seed stands for.
+//! The plans that seeds draw, and the plans in files.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use thalweg_simulation::extras::{
-    COMPACTION_SEEDS, ENCRYPTION_SEEDS, FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED,
-    REBUILD_SEEDS, RESERVE_SEED, TOPIC_CHANGE_SEEDS,
-};
-use thalweg_simulation::faults::FaultKind;
+use thalweg_marks::Point;
+use thalweg_simulation::faults::{Aim, FaultKind};
+use thalweg_simulation::features::Feature;
+use thalweg_simulation::generator::Scenario;
+use thalweg_simulation::recorded::{self, Recorded};
 use thalweg_simulation::{Plan, Request, progress};
 
-fn request(seed: u64) -> Request {
-    Request { seed, ..Request::default() }
+fn plans(request: Request, seeds: u64) -> impl Iterator<Item = Plan> {
+    (0..seeds).map(move |seed| request.plan(seed))
 }
 
-/// `count` seeds of each range, because higher seeds have more kinds.
-fn of_every_age(count: u64) -> impl Iterator<Item = u64> {
-    [1, FIRST_SEED, LATER_SEED, IDENTITY_SEED, OPERATOR_SEED, progress::SEEDS.start, REBUILD_SEEDS.start]
-        .into_iter()
-        .flat_map(move |first| first..first + count)
+fn of(scenario: Scenario) -> Request {
+    Request { scenario, ..Request::default() }
 }
 
 #[test]
-fn leaving_events_out_changes_no_other() {
-    for seed in of_every_age(200) {
-        let whole = Plan::of(&request(seed));
-        let without: BTreeSet<u32> = whole.events.iter().map(|event| event.id).filter(|id| id % 3 == 0).collect();
-        let fewer = Plan::of(&Request { without: without.clone(), ..request(seed) });
-        let expected: Vec<_> = whole.events.iter().filter(|event| !without.contains(&event.id)).copied().collect();
-        assert_eq!(fewer.events, expected);
-        let kept = Plan::of(&Request { keep: Some(without.clone()), ..request(seed) });
-        assert!(kept.events.iter().all(|event| without.contains(&event.id)));
-        assert_eq!(kept.events.len(), without.len());
+fn clusters_have_three_to_nine_nodes_with_one_to_three_in_a_zone() {
+    let drawn = plans(Request::default(), 1_000).map(|plan| (plan.nodes, plan.nodes.div_ceil(plan.zones)));
+    let (nodes, per_zone): (BTreeSet<u64>, BTreeSet<u64>) = drawn.unzip();
+    assert_eq!(nodes, (3..=9).collect());
+    assert_eq!(per_zone, (1..=3).collect());
+}
+
+#[test]
+fn every_kind_of_fault_is_drawn_and_every_point_is_aimed_at_and_delayed() {
+    let plans = Vec::from_iter(plans(Request::default(), 1_000));
+    let events = || plans.iter().flat_map(|plan| &plan.events);
+    assert_eq!(BTreeSet::from_iter(events().map(|event| event.kind)), FaultKind::all().collect());
+    for point in Point::ALL {
+        assert!(events().any(|event| event.aim == Aim::Point(*point)), "{point:?}");
+        assert!(plans.iter().flat_map(|plan| &plan.delays).any(|delay| delay.point == *point), "{point:?}");
     }
 }
 
 #[test]
-fn a_shorter_run_has_the_same_beginning() {
-    for seed in of_every_age(200) {
-        let (long, short) = (Plan::of(&request(seed)), Plan::of(&Request { seconds: Some(20), ..request(seed) }));
-        assert_eq!(long.events[..short.events.len()], short.events[..]);
+fn each_feature_changes_the_plan_but_neither_the_cluster_nor_the_other_faults() {
+    let cluster = |plan: &Plan| format!("{:?}", (plan.nodes, plan.zones, plan.load_ms, plan.tuning, plan.load));
+    for (feature, seed) in Feature::all().flat_map(|feature| (0..20).map(move |seed| (feature, seed))) {
+        let without = of(Scenario::Log).plan(seed);
+        let with = Request { with: vec![feature], ..of(Scenario::Log) }.plan(seed);
+        assert_eq!(cluster(&with), cluster(&without));
+        assert!(without.events.iter().all(|event| with.events.iter().any(|other| other.dice == event.dice)));
+        assert!(feature == Feature::Delays || format!("{with:?}") != format!("{without:?}"), "{feature}, {seed}");
     }
 }
 
 #[test]
-fn only_the_highest_seeds_vary_the_reserve_of_disk_space() {
-    let reserves = |first: u64| -> BTreeSet<u64> {
-        let tunings = (first..first + 100).map(|seed| Plan::of(&request(seed)).tuning);
-        tunings.map(|tuning| tuning.reserve_bytes / tuning.reserve_bytes_min()).collect()
-    };
-    assert_eq!(reserves(RESERVE_SEED - 100), BTreeSet::from([1]));
-    assert_eq!(reserves(RESERVE_SEED), BTreeSet::from([0, 1, 4, 64]));
-}
-
-#[test]
-fn only_the_later_seeds_with_kafka_change_their_topic() {
-    for (first, changes_topic) in [(KAFKA_SEEDS.start, false), (TOPIC_CHANGE_SEEDS.start, true)] {
-        for seed in first..first + 50 {
-            let extras = Plan::of(&request(seed)).extras;
-            assert_eq!((extras.has_kafka, extras.changes_topic), (true, changes_topic));
-            assert!(extras.failover.is_none() && extras.tiering.is_none() && extras.delivery.is_none());
+fn a_plan_of_any_length_has_its_events_in_order_and_within_the_load() {
+    for seconds in [None, Some(10), Some(600)] {
+        for plan in plans(Request { seconds, ..of(Scenario::Everything) }, 100) {
+            assert!(plan.events.is_sorted_by_key(|event| event.at_ms));
+            assert!(plan.events.iter().all(|event| event.at_ms < plan.load_ms && event.node <= plan.nodes));
         }
     }
 }
 
 #[test]
-fn only_the_compaction_seeds_have_a_compacted_topic_and_a_node_misses_its_tombstones() {
-    assert!(Plan::of(&request(COMPACTION_SEEDS.start - 1)).extras.compaction.is_none());
-    for seed in COMPACTION_SEEDS.take(50) {
-        let plan = Plan::of(&request(seed));
-        let retention_ms = plan.extras.compaction.unwrap().tombstone_retention_ms;
-        let mut absences = plan.events.iter().filter(|event| matches!(event.kind, FaultKind::Kill | FaultKind::Halves));
-        assert!(absences.any(|event| event.for_ms > 2 * retention_ms));
+fn progress_is_checked_under_each_kind_of_fault_with_at_most_one_other() {
+    let mut kinds = BTreeSet::new();
+    for Plan { events, features, .. } in plans(of(Scenario::Progress), 200) {
+        assert!(features.checks_progress);
+        assert!(events.windows(3).all(|three| three[0].at_ms + three[0].for_ms < three[2].at_ms));
+        kinds.insert(events[0].kind);
+    }
+    assert_eq!(kinds, progress::KINDS.into());
+}
+
+#[test]
+fn a_plan_is_the_same_after_it_was_written_and_read() {
+    for plan in plans(of(Scenario::Everything), 50).chain(plans(Request::default(), 200)) {
+        let written = Recorded { cause: "a \"cause\"".to_owned(), plan };
+        let read: Recorded = serde_json::from_str(&written.to_text()).unwrap();
+        assert_eq!(format!("{read:?}"), format!("{written:?}"));
     }
 }
 
 #[test]
-fn only_the_encryption_seeds_encrypt_and_each_workload_does_so_from_the_start_and_midway() {
-    for seed in [ENCRYPTION_SEEDS.start - 1, ENCRYPTION_SEEDS.end] {
-        assert!(Plan::of(&request(seed)).extras.encryption.is_none());
-    }
-    let mut combinations = BTreeSet::new();
-    for seed in ENCRYPTION_SEEDS.take(100) {
-        let Plan { extras, events, .. } = Plan::of(&Request { seconds: Some(70), ..request(seed) });
-        let encryption = extras.encryption.unwrap();
-        for at_ms in encryption.rotations_at_ms {
-            assert!(events.iter().any(|event| event.at_ms.abs_diff(at_ms) < 2_000));
+fn every_recorded_plan_can_be_read_and_names_its_cause() {
+    for folder in ["recorded", "recorded/open"] {
+        let files = recorded::files_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
+        assert!(!files.is_empty());
+        for file in files {
+            assert!(!Recorded::read(&file).unwrap().cause.is_empty(), "{}", file.display());
         }
-        let workloads = [extras.backs_up, extras.failover.is_some(), extras.changes_topic, extras.compaction.is_some()];
-        assert_eq!(workloads, [0, 1, 2, 3].map(|turn| seed % 4 == turn));
-        combinations.insert((workloads, encryption.starts_at_ms.is_some()));
-    }
-    assert_eq!(combinations.len(), 8);
-}
-
-#[test]
-fn only_the_rebuild_seeds_trim_during_faults_and_the_odd_ones_have_kafka() {
-    for seed in [REBUILD_SEEDS.start - 1, REBUILD_SEEDS.end] {
-        assert!(!Plan::of(&request(seed)).extras.rebuilds);
-    }
-    for seed in REBUILD_SEEDS.take(50) {
-        let extras = Plan::of(&request(seed)).extras;
-        assert!(extras.rebuilds && extras.has_zones && extras.plain_producers > 0);
-        assert_eq!(extras.has_kafka, seed % 2 == 1);
-    }
-}
-
-#[test]
-fn the_progress_seeds_have_one_fault_at_a_time_and_each_kind_with_three_and_five_nodes() {
-    let mut combinations = BTreeSet::new();
-    for seed in progress::SEEDS.take(2 * progress::KINDS.len()) {
-        let Plan { nodes, events, extras, .. } = Plan::of(&request(seed));
-        assert!(extras.checks_progress);
-        assert!(events.windows(2).all(|pair| pair[0].at_ms + pair[0].for_ms < pair[1].at_ms));
-        combinations.insert((events[0].kind, nodes));
-    }
-    assert_eq!(combinations, progress::KINDS.into_iter().flat_map(|kind| [(kind, 3), (kind, 5)]).collect());
-}
-
-#[test]
-fn every_kind_comes_and_has_a_name_of_its_own() {
-    let kinds: BTreeSet<FaultKind> =
-        of_every_age(300).flat_map(|seed| Plan::of(&request(seed)).events).map(|event| event.kind).collect();
-    assert_eq!(kinds.len(), FaultKind::ALL.len());
-    for kind in FaultKind::ALL {
-        assert_eq!(FaultKind::named(&kind.name()), Some(kind));
     }
 }

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use thalweg_types::NodeId;
-
 use super::{Director, Power, RESTART_MS, damage};
 use crate::faults::{Event, FaultKind};
 use crate::key_files::Loss;
@@ -37,6 +35,11 @@ impl Director {
                 let hit = |node: &u64| dice >> node & 1 == 1;
                 self.nodes_up().into_iter().filter(hit).for_each(|node| self.cut_power(id, node, until));
             }
+            FaultKind::ZoneOutage => {
+                let zone = self.zone_of(node);
+                let hit = self.nodes_up().into_iter().filter(|node| zone.contains(node));
+                hit.for_each(|node| self.cut_power(id, node, until));
+            }
             FaultKind::TornWrite if self.is_up(node) => machine.disk.power_off_after(dice % 12),
             FaultKind::Restart if self.is_up(node) => machine.stop.notify_one(),
             FaultKind::Isolate if self.is_up(node) => self.isolate(&event, node),
@@ -47,6 +50,7 @@ impl Director {
             FaultKind::OneWay
             | FaultKind::Halves
             | FaultKind::Bridge
+            | FaultKind::ZoneSplit
             | FaultKind::BlackHole
             | FaultKind::ClientCutOff
             | FaultKind::Flap => {
@@ -112,9 +116,12 @@ impl Director {
                 self.operate(&Event { kind: FaultKind::Split, ..event }, node, false);
             }
             FaultKind::OldDisk | FaultKind::CopiedNode | FaultKind::OldDiskAlone => return self.begin_trial(&event),
-            FaultKind::CopiedCluster => self.copy_cluster(&event),
+            FaultKind::CopiedCluster | FaultKind::MovedCluster => self.copy_cluster(&event),
             FaultKind::LostFences => return self.lose_fences(&event),
-            FaultKind::AddNode => return self.add_node(),
+            FaultKind::AddNode => return self.add_node().is_some(),
+            FaultKind::RollingRestart | FaultKind::RollingReplacement => return self.begin_rollout(&event),
+            // The clients trim by themselves, because each has to know the time of a trim before it is requested.
+            FaultKind::Trim => {}
             FaultKind::ReplaceNode => return self.replace_node(&event),
             FaultKind::OldKeyFile if self.is_up(node) => {
                 self.kill(node, Some(self.now() + RESTART_MS));
@@ -158,7 +165,8 @@ impl Director {
             FaultKind::Drain => self.operate(&event, event.node, true),
             FaultKind::ClockJumpAll => self.world.time.leap_ms(0),
             FaultKind::ReturnEmpty => self.give_up(self.world.plan.victim),
-            FaultKind::CopiedCluster => self.end_copied_cluster(&event),
+            FaultKind::CopiedCluster | FaultKind::MovedCluster => self.end_copied_cluster(&event),
+            FaultKind::RollingRestart | FaultKind::RollingReplacement => self.end_rollout(&event),
             FaultKind::OldKeyFile => self.world.key_files.lock().loss = None,
             FaultKind::FarNode => self.set_peer_latency(event.node, 1),
             FaultKind::SlowDiskAll | FaultKind::DiskFullAll => {
@@ -247,6 +255,11 @@ impl Director {
             FaultKind::ClientCutOff => both(name(node), APP.to_owned()).to_vec(),
             // Only these two nodes lose contact; both reach the others.
             FaultKind::Bridge => both(name(node), name(other)).to_vec(),
+            FaultKind::ZoneSplit => {
+                let (here, there) = (self.zone_of(node), self.zone_of(other));
+                let all = here.iter().flat_map(|a| there.iter().map(move |b| (*a, *b)));
+                all.filter(|_| here != there).flat_map(|(a, b)| both(name(a), name(b))).collect()
+            }
             FaultKind::Halves => {
                 let side = |id: u64| event.dice >> id & 1 == 1;
                 let all = (1..=nodes).flat_map(|a| (1..a).map(move |b| (a, b)));
@@ -266,63 +279,7 @@ impl Director {
         self.world.trace(format_args!("{hours} hours and one pass"));
     }
 
-    /// Restarts the victim with an empty disk under its old node id. The cluster must refuse it: another
-    /// machine joins, and the node is removed.
-    fn return_empty(&mut self, event: &Event) -> bool {
-        let victim = self.world.plan.victim;
-        if !self.replace_node(event) {
-            return false;
-        }
-        self.world.machine(victim).wipe(self.now());
-        self.start(victim);
-        true
-    }
-
     pub(super) fn operate(&self, event: &Event, node: u64, undo: bool) {
         let _ = self.world.operations.send(Operation { kind: event.kind, node, dice: event.dice, undo });
-    }
-
-    pub(super) fn add_node(&mut self) -> bool {
-        let Some(spare) = self.power.iter().find(|(_, power)| **power == Power::Spare).map(|(id, _)| *id) else {
-            return false;
-        };
-        self.start(spare);
-        true
-    }
-
-    /// Whether a group would lose its majority without the node, because it was created with fewer than
-    /// three replicas. The catalog lists groups whose replicas are all down. If no node has a catalog,
-    /// every node counts as needed.
-    fn is_needed(&self, node: u64) -> bool {
-        let Some(image) = self.world.newest_image().filter(|image| image.catalog.stream(&stream()).is_some()) else {
-            return true;
-        };
-        let few = |nodes: &[NodeId]| nodes.len() < 3 && nodes.contains(&NodeId(node));
-        if image.catalog.shards().any(|(_, shard)| few(&shard.replicas) || few(&shard.previous)) {
-            return true;
-        }
-        let mut views = self.world.machines.iter().filter_map(|machine| machine.view());
-        views.any(|view| {
-            view.log.groups().into_iter().filter_map(|group| view.groups.get(group)).any(|group| {
-                let voters = group.status().borrow().voters.clone();
-                voters.len() < 3 && voters.iter().any(|voter| voter.0 == node)
-            })
-        })
-    }
-
-    /// The victim's disk is lost for good. Another machine joins, and the node is removed.
-    pub(super) fn replace_node(&mut self, event: &Event) -> bool {
-        let victim = self.world.plan.victim;
-        if self.power[&victim] == Power::Gone || self.is_needed(victim) || self.needs_all_disks() || !self.add_node() {
-            return false;
-        }
-        if self.is_up(victim) {
-            self.cut_power(event.id, victim, None);
-        }
-        self.power.insert(victim, Power::Gone);
-        self.world.machine(victim).lose(self.now());
-        self.world.machine(victim).removed.store(true, Relaxed);
-        self.operate(event, victim, false);
-        true
     }
 }

@@ -4,13 +4,11 @@
 //! Both are recognised by the other nodes, which have to be reachable for that. So no other event begins from the
 //! end of the trial's own time until [`AFTER_MS`] after its start, and it starts [`CALM_MS`] after the last fault.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use super::{Director, Power, RESTART_MS};
 use crate::faults::{Event, FaultKind};
 use crate::machine::{Machine, Snapshot};
-use crate::node;
 
 /// Time without a fault before a trial: all nodes have heard of each other's logs.
 const CALM_MS: u64 = 5_000;
@@ -59,7 +57,7 @@ impl Director {
 
     pub(super) fn advance_trials(&mut self) {
         self.end_copies();
-        if self.peace_from.is_some() {
+        if self.calm_from.is_some() {
             self.trials.waiting.clear();
         }
         let now = self.now();
@@ -91,7 +89,7 @@ impl Director {
         machine.lose(now);
         machine.put_back(before);
         self.world.trace(format_args!("the disk of node-{node} is put back"));
-        self.world.cover("identity: disk put back");
+        self.world.cover("accident: disk put back");
     }
 
     /// Starts a copy of a node on a machine of its own. It has to end with the reason.
@@ -105,8 +103,7 @@ impl Director {
         let copy = Arc::new(self.world.machine(node).copy(name.clone(), dice));
         copy.disk.crash();
         self.world.trace(format_args!("{name} is started"));
-        let boots = Rc::new((self.world.clone(), copy.clone()));
-        self.sim.host(name.as_str(), move || node::run(boots.0.clone(), boots.1.clone()));
+        self.host(&copy);
         self.trials.copies.push(copy);
     }
 
@@ -118,7 +115,7 @@ impl Director {
             self.sim.crash(name.as_str());
             self.trials.copies.retain(|copy| copy.name != name);
             if why.contains("is a copy") {
-                self.world.cover("identity: copy refused");
+                self.world.cover("accident: copy of a node refused");
             } else {
                 self.world.violated("identity", format!("{name} ended for another reason: {why}"));
             }

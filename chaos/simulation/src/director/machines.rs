@@ -1,5 +1,7 @@
 //! The machines: which ones run, how they stop and start, and which node leads.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::{Director, Power};
 use crate::faults::{Event, FaultKind};
 use crate::workload::{APP, stream};
@@ -17,6 +19,12 @@ impl Director {
         self.power.values().filter(|power| matches!(power, Power::Down(_))).count()
     }
 
+    /// The machines in the zone of a node, including spare ones.
+    pub(super) fn zone_of(&self, id: u64) -> Vec<u64> {
+        let plan = &self.world.plan;
+        self.power.keys().copied().filter(|other| plan.zone(*other) == plan.zone(id)).collect()
+    }
+
     /// Takes a machine out of the run for good.
     pub(super) fn give_up(&mut self, id: u64) {
         self.drop_process(id);
@@ -28,6 +36,7 @@ impl Director {
         self.look_now();
         let machine = self.world.machine(id).clone();
         *machine.view.lock() = None;
+        machine.is_ready.store(false, Relaxed);
         *machine.ended.lock() = None;
         self.sim.crash(machine.name.as_str());
         // RocksDB's own log is off, so the end of the process loses what was not flushed.

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,11 +16,10 @@ use thalweg_wal::Disk;
 
 use super::{Director, Power};
 use crate::elsewhere::Elsewhere;
-use crate::extras::APART_EVENT;
-use crate::faults::Event;
+use crate::faults::{Event, FaultKind};
 use crate::machine::{Machine, Snapshot};
 use crate::network::PEER_PORT;
-use crate::node::{self, DATA_DIR};
+use crate::node::DATA_DIR;
 use crate::workload::client_of;
 
 /// The file that proves the end of a log.
@@ -73,11 +71,11 @@ impl Director {
             // A running node's data is copied as it is after a loss of power.
             copy.disk.crash();
             let copy = Arc::new(copy);
-            let boots = Rc::new((self.world.clone(), copy.clone()));
-            self.sim.host(copy.name.as_str(), move || node::run(boots.0.clone(), boots.1.clone()));
+            self.host(&copy);
             self.operator.copies.push((event.id, copy));
         }
-        if event.id == APART_EVENT {
+        self.world.cover("accident: cluster copied");
+        if event.kind == FaultKind::MovedCluster {
             // A copy that reaches an original ends, and has no jobs to hold.
             for original in self.names() {
                 ids.iter().for_each(|id| self.sim.partition(name(id), original.as_str()));
@@ -132,6 +130,7 @@ impl Director {
             if event.dice >> id & 3 != 0 && has_fence {
                 disk.lose(&wal.join(FENCE));
                 self.operator.doubtful.insert(id);
+                self.world.cover("accident: fence file lost");
             }
         }
         true
@@ -197,7 +196,7 @@ impl Director {
                 let Some(before) = self.operator.snapshot.take() else { return };
                 self.world.machine(id).lose(self.now());
                 self.world.machine(id).put_back(&before);
-                self.world.cover("operator: disk put back while the others were off");
+                self.world.cover("accident: disk put back while the others were off");
             }
             Step::Start(id) if matches!(self.power[&id], Power::Down(_)) => self.start(id),
             _ => {}

@@ -7,32 +7,33 @@ use thalweg_raft::GroupStatus;
 use thalweg_types::GroupId;
 
 use super::Director;
-use crate::faults::{Event, FaultKind};
+use crate::faults::{Aim, Event, FaultKind};
 use crate::machine::Machine;
 use crate::progress::{self, Probe};
 
 /// What the director remembers between two checks.
 #[derive(Default)]
 pub(super) struct Watch {
-    /// The highest term of each group.
+    /// The highest term of each group that has had a leader.
     terms: BTreeMap<GroupId, u64>,
     /// The probes that were reported as late, with the number of the event.
     late: BTreeSet<(u32, Probe)>,
 }
 
 impl Director {
-    /// Directs an event at the leader of the controller or of a shard. Returns `None` while there is no such leader.
-    pub(super) fn aim_at_leader(&self, event: Event) -> Option<Event> {
+    /// The leader of the controller or of a shard, as the event's random number selects.
+    pub(super) fn any_leader(&self, event: &Event) -> Option<u64> {
         let kind = [FaultKind::IsolateLeader, FaultKind::IsolateController][(event.dice >> 16) as usize % 2];
-        Some(Event { node: self.leader(&Event { kind, ..event })?, ..event })
+        self.leader(&Event { kind, ..*event })
     }
 
     pub(super) fn check_progress(&mut self) {
-        if !self.world.plan.extras.checks_progress {
+        if !self.world.plan.features.checks_progress {
             return;
         }
         let elections = self.new_terms();
-        let Some(&(ends_ms, fault)) = self.running.first() else { return };
+        let Some(&(ends_ms, fault)) = self.running.iter().find(|(_, event)| event.aim == Aim::Leader) else { return };
+        let is_alone = self.running.len() == 1;
         let now = self.now();
         let lasted_ms = now + fault.for_ms - ends_ms;
         let violated = |invariant, what: String| {
@@ -42,7 +43,7 @@ impl Director {
         let waiting = self.world.waiting_since_ms.lock().clone();
         for (probe, since_ms) in waiting {
             let waited_ms = (now - since_ms).min(lasted_ms);
-            let is_late = progress::wait_ms_max(&fault, lasted_ms, probe).is_some_and(|max| waited_ms >= max);
+            let is_late = progress::wait_ms_max(&fault, is_alone, lasted_ms, probe).is_some_and(|max| waited_ms >= max);
             if is_late && self.progress.late.insert((fault.id, probe)) {
                 violated("progress", format!("{probe:?} has waited for {waited_ms} ms"));
             }
@@ -50,7 +51,7 @@ impl Director {
         if progress::affects_all(fault.kind) && !elections.is_empty() {
             violated("steady leaders", format!("elections in {elections:?}, although all nodes have the fault"));
         }
-        if progress::requires_hand_over(fault.kind) && lasted_ms > RECOVERY_MS {
+        if progress::requires_hand_over(fault.kind) && is_alone && lasted_ms > RECOVERY_MS {
             // The controller needs no encryption key.
             let is_unfit = |group| group != GroupId::CONTROLLER || fault.kind != FaultKind::OldKeyFile;
             let mut replicas = statuses(self.world.machine(fault.node)).into_iter();
@@ -64,8 +65,10 @@ impl Director {
     fn new_terms(&mut self) -> Vec<GroupId> {
         let mut risen = Vec::new();
         for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine)) {
-            let term = self.progress.terms.entry(group).or_default();
-            if status.term > *term {
+            if status.leading {
+                self.progress.terms.entry(group).or_insert(status.term);
+            }
+            if let Some(term) = self.progress.terms.get_mut(&group).filter(|term| status.term > **term) {
                 *term = status.term;
                 risen.push(group);
             }

@@ -1,7 +1,10 @@
 //! The end of a run: the checker's verdict and the other results.
 
-use super::Director;
-use crate::plan::Request;
+use thalweg_checker::Producer;
+use thalweg_marks::Branch;
+
+use super::{Director, Files};
+use crate::marks;
 use crate::seed_result::{SeedResult, cpu_ms};
 use crate::workload::{delivery, failover, tiering};
 
@@ -14,12 +17,13 @@ impl Director {
     }
 
     /// Runs the checker and collects the outcome.
-    pub(super) fn judge(self, request: &Request) -> SeedResult {
+    pub(super) fn judge(self, files: &Files) -> SeedResult {
         let world = self.world;
         let simulated_ms = world.time.now_ms();
         let result = |figures: thalweg_checker::Figures| SeedResult {
             seed: world.plan.seed,
             violations: world.violations(),
+            is_cut_short: self.is_cut_short,
             coverage: world.coverage(),
             events: self.happened,
             simulated_ms,
@@ -33,20 +37,25 @@ impl Director {
         };
         if self.is_cut_short {
             // The clients were interrupted, so their history is incomplete.
-            world.cover("run cut short by openraft's wrong assertion");
             return result(thalweg_checker::Figures::default());
         }
         delivery::judge(&world);
         tiering::judge(&world);
         failover::judge(&world);
-        let history = world.recorder.take();
-        if let Some(path) = &request.history {
+        let mut history = world.recorder.take();
+        // The manual lists these exceptions to the recognition of an SDK's retries.
+        if world.time.was_moved() || world.has_covered(&marks::of_branch(Branch::ParentCallsUnknown)) {
+            let of_sdks = history.writes.iter_mut().filter(|write| write.producer == Producer::Sdk);
+            of_sdks.for_each(|write| write.producer = Producer::Plain);
+        }
+        if let Some(path) = &files.history {
             let mut bytes = Vec::new();
             thalweg_checker::json::write(&history, &mut bytes).expect("memory takes what it is given");
             std::fs::write(path, bytes).expect("the history can be written");
         }
         let mut options = thalweg_checker::Options::default();
         if world.time.was_moved() {
+            world.cover("time has moved");
             // In the log's time, much time passes at once. Expired records are then still served until
             // the next retention check, however old they are.
             options.retention_slack_ms = u64::MAX;

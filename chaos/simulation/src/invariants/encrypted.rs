@@ -42,7 +42,7 @@ impl Shard {
 impl Encrypted {
     /// Notes the logs and the reports. This must precede the calls of [`Self::applied`] in each step.
     pub(crate) fn note(&mut self, world: &World, seen: &[Seen<'_>]) {
-        if world.plan.extras.encryption.is_none() {
+        if world.plan.features.encryption.is_none() {
             return;
         }
         // The disks cover a node that has written an entry and ended within one step.

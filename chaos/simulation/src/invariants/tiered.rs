@@ -59,7 +59,7 @@ struct Watched {
 
 impl Tiered {
     pub(crate) fn check(&mut self, world: &World, seen: &[Seen<'_>]) {
-        if world.plan.extras.tiering.is_none() {
+        if world.plan.features.tiering.is_none() {
             return;
         }
         for node in seen {
@@ -68,7 +68,6 @@ impl Tiered {
             }
         }
         self.find_removed(world);
-        world.store.catch_up(world);
     }
 
     fn look(&mut self, world: &World, at: (u64, GroupId), replica: &Arc<Replica>) {

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use rand::Rng;
 use rand::rngs::StdRng;
+use serde::{Deserialize, Serialize};
 
-use crate::world::{Phase, World};
+use crate::world::World;
 
 /// The longest times for which a request hangs. The last one exceeds the patience of the nodes.
 const HANGS_MS_MAX: [u64; 3] = [1_000, 5_000, 60_000];
@@ -17,7 +18,8 @@ const LOADED_MS_MAX: u64 = 60;
 const CALM_MS_MAX: u64 = 5;
 
 /// How the storage of a seed fails.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct StorePlan {
     /// Percentage of requests that fail, and of answers that are damaged.
     pub faults_percent: u32,
@@ -56,7 +58,7 @@ pub(super) struct Dice<'a>(pub(super) &'a World);
 impl Dice<'_> {
     /// `None` while the storage works as it should.
     fn plan(&self) -> Option<StorePlan> {
-        self.0.plan.extras.tiering.filter(|_| *self.0.phase.borrow() == Phase::Load).map(|tiering| tiering.store)
+        self.0.has_faults().then_some(self.0.plan.store)
     }
 
     pub(super) fn below(&self, end: u64) -> u64 {

@@ -1,8 +1,8 @@
-//! An operator makes backups during the faults, and restores the last complete one with its jobs into a standby cluster.
+//! An operator makes backups during the faults, and restores the last complete one with its jobs into another cluster.
 //!
 //! The original counts as lost at the end of that backup. For each job, every restored record must have been handled by
-//! the original until then, or be handled by the standby. The jobs do nothing before they are resumed, the queue hands out no
-//! record that was acknowledged before the backup, and the standby delivers no record twice.
+//! the original until then, or be handled by the new cluster. The jobs do nothing before they are resumed, the queue hands out
+//! no record that was acknowledged before the backup, and the new cluster delivers no record twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,19 +14,18 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, Free, Progress, Restore, manifest};
-use thalweg_checker::{DeliveredObject, Hash, RecordPlace, Settle};
+use thalweg_checker::{DeliveredObject, Hash, RecordPlace, Settle, known_records};
 use thalweg_client::{Client, ListShards, Position, ReadOptions, Record, SequenceNumber};
 use thalweg_types::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{APP, client, client_of, delivery, now_ns, queue, stream, trigger};
+use super::{APP, LASTING_RETENTION_HOURS, client, client_of, delivery, kafka, now_ns, queue, stream, trigger};
 use crate::elsewhere::Elsewhere;
+use crate::features::Features;
 use crate::store::{self, User};
 use crate::world::{Phase, World};
 
-/// Longer than all the time that passes in a run.
-const RETENTION_HOURS: u32 = 365 * 24;
-/// Maximum time from the end of the faults until the standby has handled everything.
+/// Maximum time from the end of the faults until the new cluster has handled everything.
 const ENDS_WITHIN: Duration = Duration::from_secs(200);
 /// The part of it that the delivery and the trigger may take.
 const HANDLED_WITHIN: Duration = Duration::from_secs(90);
@@ -43,12 +42,12 @@ struct Saved {
     calls: usize,
 }
 
-/// Runs until the standby has been checked.
+/// Runs until the new cluster has been checked.
 pub async fn drill(world: &Arc<World>) {
-    if !world.plan.extras.backs_up {
+    if !world.plan.features.backs_up {
         return;
     }
-    let is_shared = world.plan.extras.tiering.is_some_and(|tiering| tiering.has_backups);
+    let is_shared = world.plan.features.tiering.is_some_and(|tiering| tiering.has_backups);
     let store = if is_shared { store::open(world, User::Other) } else { Store::in_memory() };
     let mut last = None;
     let mut phase = world.phase.subscribe();
@@ -79,32 +78,36 @@ async fn back_up_repeatedly(world: &World, store: &Store, last: &mut Option<Save
     loop {
         sleep(Duration::from_millis(random.random_range(3_000..20_000))).await;
         let Some(saved) = back_up(world, &client, store).await else { continue };
-        let earlier = last.replace(saved).filter(|_| world.plan.extras.tiering.is_some());
+        let earlier = last.replace(saved).filter(|_| world.plan.features.tiering.is_some());
         // Otherwise the tiered objects that it names would stay until the end.
         if let Some(Saved { backup, .. }) = earlier {
-            let deleted = thalweg_backup::delete(store, &[backup.id], Free::Later, world.standby.clock.now()).await;
+            let deleted = thalweg_backup::delete(store, &[backup.id], Free::Later, world.restored.clock.now()).await;
             world.trace(format_args!("app: the earlier backup is deleted: {deleted:?}"));
         }
     }
 }
 
-/// `None` if the backup fails, is partial, or comes before the three jobs exist.
+/// `None` if the backup fails, is partial, or comes before all jobs of the plan exist.
 async fn back_up(world: &World, client: &Client, store: &Store) -> Option<Saved> {
     let began_ns = now_ns();
-    let created = thalweg_backup::create(client, store, &[], world.standby.clock.now(), &Progress::default()).await;
+    let created = thalweg_backup::create(client, store, &[], world.restored.clock.now(), &Progress::default()).await;
     let backup = created.map_err(|error| world.trace(format_args!("app: no backup: {error}"))).ok()?.backup;
     world.trace(format_args!("app: {backup:?}"));
     world.cover(if backup.is_partial() { "operator: partial backup" } else { "operator: complete backup" });
-    let is_usable =
-        !backup.is_partial() && backup.jobs.len() == 3 && backup.stream(&trigger::letters_stream()).is_some();
+    let Features { trigger, queue, delivery, encryption, .. } = world.plan.features;
+    // With encryption, a further queue waits for a missing key.
+    let jobs = [trigger.is_some(), queue.is_some(), delivery.is_some(), encryption.is_some()];
+    let has_jobs = backup.jobs.len() == jobs.into_iter().filter(|is_planned| *is_planned).count();
+    let has_letters = trigger.is_none() || backup.stream(&trigger::letters_stream()).is_some();
+    let is_usable = !backup.is_partial() && has_jobs && has_letters;
     let calls = world.calls.lock().len();
     is_usable.then(|| Saved { backup, began_ns, ended_ns: now_ns(), objects: world.bucket.objects(world), calls })
 }
 
 async fn restore_and_check(world: &Arc<World>, store: &Store, saved: &Saved) -> anyhow::Result<()> {
-    let client = client_of(world, APP, [world.standby.name.clone()], 762).with_request_timeout(HANDLED_WITHIN);
+    let client = client_of(world, APP, [world.restored.name.clone()], 762).with_request_timeout(HANDLED_WITHIN);
     let backup = &saved.backup;
-    // The standby starts when the faults have ended.
+    // The new cluster starts when the faults have ended.
     while client.backups().restore_job_resources(&backup.resources).await.is_err() {
         sleep(WAIT).await;
     }
@@ -113,31 +116,49 @@ async fn restore_and_check(world: &Arc<World>, store: &Store, saved: &Saved) -> 
             backup,
             stream,
             name: stream.name.clone(),
-            retention_hours: Some(RETENTION_HOURS),
+            retention_hours: (!stream.name.eq(&kafka::compacted::stream())).then_some(LASTING_RETENTION_HOURS),
             skip_damaged: false,
-            now: world.standby.clock.now(),
+            now: world.restored.clock.now(),
         };
         let jobs = manifest::read_jobs(store, stream).await?;
         thalweg_backup::restore_with_jobs(&client, store, restore, &jobs, &Progress::default()).await?;
     }
-    client.triggers().set_secret(trigger::NAME, trigger::SECRET).await?;
     let records = read_all(&client).await?;
     check_records(world, saved, &records)?;
+    kafka::judge_copy(world, &client, saved.began_ns).await;
     // A job gets to this record only if it finishes the restored shards, where its position may be beyond the last record.
     let new = client.append(&stream(), vec![Record::new("k", "after the restore")]).await?;
-    ensure!(client.queue(queue::NAME).receive(1, WAIT).await?.records.is_empty(), "the queue is not paused");
-
-    let standby = Elsewhere::of(world, &world.standby);
-    standby.release();
-    client.deliveries().pause(delivery::NAME, false).await?;
-    client.deliveries().flush(delivery::NAME).await?;
-    client.triggers().pause(trigger::NAME, false).await?;
-    client.queues().pause(queue::NAME, false).await?;
+    resume_jobs(world, &client).await?;
     // Records may have expired unhandled while they were copied.
     let kept = records.into_keys().filter(|place| !may_have_expired(world, *place));
     let owed: BTreeSet<RecordPlace> = kept.chain([place(new[0].sequence_number)]).collect();
-    check_queue(world, &client, saved, &owed).await?;
+    if world.plan.features.queue.is_some() {
+        check_queue(world, &client, saved, &owed).await?;
+    }
     check_output(world, &client, saved, &owed).await
+}
+
+/// Gives the jobs time to show that they are not paused, and then resumes them.
+async fn resume_jobs(world: &Arc<World>, client: &Client) -> anyhow::Result<()> {
+    let Features { trigger, queue, delivery, .. } = world.plan.features;
+    if trigger.is_some() {
+        client.triggers().set_secret(trigger::NAME, trigger::SECRET).await?;
+    }
+    if queue.is_some() {
+        ensure!(client.queue(queue::NAME).receive(1, WAIT).await?.records.is_empty(), "the queue is not paused");
+        client.queues().pause(queue::NAME, false).await?;
+    } else {
+        sleep(WAIT).await;
+    }
+    Elsewhere::of(world, &world.restored).release();
+    if delivery.is_some() {
+        client.deliveries().pause(delivery::NAME, false).await?;
+        client.deliveries().flush(delivery::NAME).await?;
+    }
+    if trigger.is_some() {
+        client.triggers().pause(trigger::NAME, false).await?;
+    }
+    Ok(())
 }
 
 fn may_have_expired(world: &World, place: RecordPlace) -> bool {
@@ -165,15 +186,12 @@ async fn read_all(client: &Client) -> anyhow::Result<BTreeMap<RecordPlace, Hash>
     Ok(records)
 }
 
-/// What a worker had received before the backup is restored, at its place and unchanged.
+/// What a producer or a reader had seen before the backup is restored, at its place and unchanged.
 fn check_records(world: &World, saved: &Saved, records: &BTreeMap<RecordPlace, Hash>) -> anyhow::Result<()> {
-    for receipt in &world.queue.lock().receipts {
-        match records.get(&receipt.place) {
-            Some(hash) => ensure!(*hash == receipt.hash, "{:?} is restored with other bytes", receipt.place),
-            None => {
-                let may_lack = receipt.done >= saved.began_ns || may_have_expired(world, receipt.place);
-                ensure!(may_lack, "{:?} is not restored", receipt.place);
-            }
+    for (place, hash, since_ns) in world.recorder.check(|history| Vec::from_iter(known_records(history))) {
+        match records.get(&place) {
+            Some(restored) => ensure!(*restored == hash, "{place:?} is restored with other bytes"),
+            None => ensure!(since_ns >= saved.began_ns || may_have_expired(world, place), "{place:?} is not restored"),
         }
     }
     Ok(())
@@ -217,7 +235,9 @@ async fn check_output(
     saved: &Saved,
     owed: &BTreeSet<RecordPlace>,
 ) -> anyhow::Result<()> {
-    let letters = trigger::letters(client).await.context("the restored dead letters cannot be read")?;
+    let Features { trigger, delivery, .. } = world.plan.features;
+    let letters = if trigger.is_some() { trigger::letters(client).await } else { Some(Vec::new()) };
+    let letters = letters.context("the restored dead letters cannot be read")?;
     let mut called: BTreeSet<RecordPlace> = letters.iter().map(|letter| letter.place).collect();
     for call in &world.calls.lock()[..saved.calls] {
         called.extend(call.records[..call.taken].iter().map(|record| record.place));
@@ -225,10 +245,11 @@ async fn check_output(
     let mut delivered = in_objects(&saved.objects)?;
     let deadline = Instant::now() + HANDLED_WITHIN;
     loop {
-        let output = Elsewhere::of(world, &world.standby).output();
+        let output = Elsewhere::of(world, &world.restored).output();
         called.extend(output.called.into_iter().map(place));
         delivered.extend(in_objects(&output.objects)?);
-        let checked = has_all("trigger", &called, owed).and(has_all("delivery", &delivered, owed));
+        let triggered = trigger.map_or(Ok(()), |_| has_all("trigger", &called, owed));
+        let checked = triggered.and(delivery.map_or(Ok(()), |_| has_all("delivery", &delivered, owed)));
         if checked.is_ok() || Instant::now() >= deadline {
             return checked;
         }

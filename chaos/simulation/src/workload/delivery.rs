@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use thalweg_checker::{AnomalyKind, DeliveredObject, Report};
 use thalweg_client::GroupStart;
 use thalweg_client::deliveries::DeliverySettings;
 use tokio::time::{Instant, sleep};
 
 use super::{client, stream};
+use crate::generator::one_of;
+use crate::plan::Plan;
 use crate::world::{Phase, World};
 
 pub(super) const NAME: &str = "archive";
@@ -18,7 +21,8 @@ pub(super) const NAME: &str = "archive";
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The delivery of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct DeliveryPlan {
     /// How long a record may wait.
     pub every_ms: u64,
@@ -26,6 +30,18 @@ pub struct DeliveryPlan {
     pub size_bytes: u64,
     /// Percentage of uploads that go wrong during the load.
     pub faults_percent: u32,
+}
+
+impl DeliveryPlan {
+    pub(crate) fn draw(plan: &Plan, random: &mut StdRng) -> DeliveryPlan {
+        // With smaller objects, the storage would be too slow for the load.
+        let bytes_per_second = u64::from(plan.records_per_second()) * plan.load.record_bytes_max as u64;
+        DeliveryPlan {
+            every_ms: one_of(random, &[300, 2_000, 10_000]),
+            size_bytes: (bytes_per_second * one_of(random, &[2, 6, 100])).max(1024),
+            faults_percent: one_of(random, &[0, 10, 40]),
+        }
+    }
 }
 
 /// Creates the delivery, and operates it until the load ends.
@@ -58,7 +74,7 @@ pub async fn deliver(world: Arc<World>, plan: DeliveryPlan) {
 
 /// Waits until no record is missing in the objects.
 pub async fn wait_delivered(world: &World) {
-    if world.plan.extras.delivery.is_none() {
+    if world.plan.features.delivery.is_none() {
         return;
     }
     let deliveries = client(world, 701).deliveries();
@@ -79,7 +95,7 @@ pub async fn wait_delivered(world: &World) {
 
 /// Reports what the checker finds in the objects.
 pub fn judge(world: &World) {
-    if world.plan.extras.delivery.is_none() {
+    if world.plan.features.delivery.is_none() {
         return;
     }
     world.report("objects", report(world));

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use thalweg_catalog::{Catalog, EncryptionMode, EncryptionState, StreamStatus};
 use thalweg_client::{Client, Edit, StreamName, StreamPatch};
 use thalweg_types::NodeId;
@@ -20,13 +21,12 @@ use crate::key_files::{self, Loss, REREAD_MAX, ROTATED_NAMES};
 use crate::world::{Phase, World};
 
 const RETRY: Duration = Duration::from_millis(500);
-/// The time in which each rotation takes place, one after the other.
-const ROTATION_PERIOD_MS: u64 = 15_000;
 /// The space that a rotation needs in the catalog. Reshards can fill the small catalog of the simulation.
 const ROTATION_BYTES_MAX: u64 = 1_024;
 
 /// The encryption of a seed. Times count from the start of the load.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct EncryptionPlan {
     /// When the operator encrypts the streams under load; `None` if they are encrypted from their creation.
     pub starts_at_ms: Option<u64>,
@@ -35,12 +35,11 @@ pub struct EncryptionPlan {
 }
 
 impl EncryptionPlan {
-    pub(crate) fn draw(seed: u64, random: &mut StdRng) -> EncryptionPlan {
+    pub(crate) fn draw(load_ms: u64, random: &mut StdRng) -> EncryptionPlan {
+        let period_ms = load_ms / 4;
         EncryptionPlan {
-            // Any four consecutive seeds include both cases.
-            starts_at_ms: (seed % 5 >= 2).then(|| random.random_range(2_000..20_000)),
-            rotations_at_ms: [0, 1, 2, 3]
-                .map(|period| period * ROTATION_PERIOD_MS + random.random_range(3_000..ROTATION_PERIOD_MS)),
+            starts_at_ms: random.random_bool(0.6).then(|| random.random_range(2_000..load_ms / 3)),
+            rotations_at_ms: [0, 1, 2, 3].map(|period| period * period_ms + random.random_range(2_000..period_ms)),
         }
     }
 }
@@ -49,9 +48,7 @@ impl EncryptionPlan {
 pub(super) async fn prepare(world: &World, client: &Client, plan: EncryptionPlan) {
     set_mode(world, client, if plan.starts_at_ms.is_some() { EncryptionMode::Marked } else { EncryptionMode::All })
         .await;
-    if withheld::is_part_of(world) {
-        withheld::prepare(world, client).await;
-    }
+    withheld::prepare(world, client).await;
 }
 
 /// Operates the keys until the load ends.
@@ -76,7 +73,7 @@ pub(super) async fn set_mode(world: &World, client: &Client, mode: EncryptionMod
 
 /// The streams that are written to all the time.
 fn busy_streams(world: &World) -> impl Iterator<Item = StreamName> {
-    kafka::streams(world.plan.extras).chain([stream()])
+    kafka::streams(world.plan.features).chain([stream()])
 }
 
 /// Gives each busy stream a key, and then encrypts all other streams.

@@ -1,20 +1,22 @@
 //! The cluster backs itself up on a schedule, a standby follows the backups, and an operator opens the standby during the
 //! faults. The source is down at that time or alive, and goes on taking records afterwards, as the standby does.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
-use thalweg_checker::{Outcome, Place, Start, check_failover};
+use serde::{Deserialize, Serialize};
+use thalweg_checker::{Hash, History, Outcome, Place, Start, check_failover};
 use thalweg_client::standby::{BackupLocation, StandbyDescription, StandbyState};
 use thalweg_client::{Client, ListShards, Position, ReadOptions, ShardId};
 use thalweg_types::Clock;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::recorder::Recorder;
-use super::{APP, client, client_of, now_ns, open_shards, producers, stream, tiering};
+use super::{APP, client, client_of, kafka, now_ns, open_shards, producers, stream, tiering};
 use crate::world::{Phase, World};
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -26,7 +28,8 @@ const WRITER: u32 = 3_000_000;
 const RECORDS: u64 = 20;
 
 /// The failover of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct FailoverPlan {
     /// The interval of the backups.
     pub every_secs: u64,
@@ -34,8 +37,6 @@ pub struct FailoverPlan {
     pub keep_secs: u64,
     /// When the operator opens the standby, from the start of the load.
     pub open_at_ms: u64,
-    /// Whether all nodes of the source are killed shortly before.
-    pub kills_source: bool,
     /// Whether the standby has storage to tier what it loads.
     pub is_tiered: bool,
     /// When the standby loses power, from the start of the run.
@@ -43,14 +44,13 @@ pub struct FailoverPlan {
 }
 
 impl FailoverPlan {
-    pub(crate) fn draw(random: &mut StdRng) -> FailoverPlan {
-        let open_at_ms = random.random_range(25_000..55_000);
-        let power_cuts_at_ms = [random.random_range(5_000..open_at_ms), open_at_ms + random.random_range(0..4_000)];
+    pub(crate) fn draw(load_ms: u64, random: &mut StdRng) -> FailoverPlan {
+        let open_at_ms = random.random_range(load_ms / 2..load_ms * 9 / 10);
+        let power_cuts_at_ms = [random.random_range(3_000..open_at_ms), open_at_ms + random.random_range(0..4_000)];
         FailoverPlan {
             every_secs: [1, 3, 8][random.random_range(0..3)],
             keep_secs: [8, 20, 3_600][random.random_range(0..3)],
             open_at_ms,
-            kills_source: random.random(),
             is_tiered: random.random(),
             power_cuts_at_ms: power_cuts_at_ms.map(|at_ms| random.random_bool(0.5).then_some(at_ms)),
         }
@@ -86,7 +86,7 @@ impl Failover {
 
 /// Runs until the standby has been opened, written to and read.
 pub async fn drill(world: &Arc<World>) {
-    let Some(plan) = world.plan.extras.failover else { return };
+    let Some(plan) = world.plan.features.failover else { return };
     let standby = client_of(world, APP, [world.standby.name.clone()], 791);
     let too_late = async {
         let _ = world.phase.subscribe().wait_for(|phase| *phase > Phase::Load).await.is_ok();
@@ -120,7 +120,7 @@ async fn fail_over(world: &World, plan: FailoverPlan, standby: &Client) {
     let (source, calls) = (client(world, 790).standby(), standby.standby());
     insist(world, "set the schedule", async || source.set_schedule(location.clone(), Some(every), Some(keep)).await)
         .await;
-    if let Some(tiering) = world.plan.extras.tiering.filter(|_| plan.is_tiered) {
+    if let Some(tiering) = world.plan.features.tiering.filter(|_| plan.is_tiered) {
         insist(world, "tier the standby", async || standby.tiering().set(&tiering.storage()).await).await;
     }
     insist(world, "follow", async || calls.follow(location.clone(), None).await).await;
@@ -149,7 +149,9 @@ async fn fail_over(world: &World, plan: FailoverPlan, standby: &Client) {
     for shard in shards {
         read(world, standby, shard.id).await;
     }
-    *world.failover.backup_began.lock() = Some(world.failover.ns_before(opened.loaded_backup_ms));
+    let backup_began_ns = world.failover.ns_before(opened.loaded_backup_ms);
+    kafka::judge_copy(world, standby, backup_began_ns).await;
+    *world.failover.backup_began.lock() = Some(backup_began_ns);
 }
 
 async fn wait_for(world: &World, standby: &Client, holds: impl Fn(&StandbyDescription) -> bool) -> StandbyDescription {
@@ -188,9 +190,24 @@ async fn read(world: &World, standby: &Client, shard: ShardId) {
 /// Reports what the checker finds in the histories of both clusters.
 pub fn judge(world: &World) {
     let Some(backup_began) = *world.failover.backup_began.lock() else { return };
-    let standby = world.failover.recorder.take();
-    let report = world.recorder.check(|source| check_failover(source, &standby, backup_began));
+    let mut standby = world.failover.recorder.take();
+    let mut source = world.recorder.check(History::clone);
+    if let Some(moved_ms) = world.time.moved_at_ms() {
+        [&mut source, &mut standby].into_iter().for_each(|history| excuse_expired(history, moved_ms * 1_000_000));
+    }
+    let report = check_failover(&source, &standby, backup_began);
     world.cover("failover: standby judged");
     (0..report.figures.records_read).for_each(|_| world.cover("failover: record read from the standby"));
     world.report("failover", report);
+}
+
+/// The standby expires records by its own clock, so it need not have those that were sent until time last moved.
+fn excuse_expired(history: &mut History, moved_ns: u64) {
+    let mut old = BTreeSet::<Hash>::new();
+    for write in history.writes.iter_mut().filter(|write| write.call <= moved_ns && write.outcome != Outcome::Definite)
+    {
+        write.outcome = Outcome::Indefinite;
+        old.insert(write.hash);
+    }
+    history.reads.iter_mut().for_each(|read| read.records.retain(|seen| !old.contains(&seen.hash)));
 }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_checker::Hash;
-use thalweg_client::{Client, ListShards, Record, ShardDescription};
+use thalweg_client::{Client, ListShards, Record, RecordPosition, ShardDescription};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::recorder::Sent;
@@ -28,7 +27,7 @@ const FRESH_CLIENT: u32 = 1_000_000;
 /// Writes a new record into every open shard.
 pub async fn serve(world: &Arc<World>, client: &Client) {
     let deadline = Instant::now() + SERVES_WITHIN;
-    let served = timeout_at(deadline, write_fresh(world, client)).await.is_ok();
+    let served = timeout_at(deadline, write_fresh(world, client, FRESH_CLIENT)).await.is_ok();
     if !served {
         world.violated(
             "liveness",
@@ -73,8 +72,9 @@ async fn wait_followed(world: &World, shards: &[ShardDescription]) {
     }
 }
 
-/// Writes one record into each open shard, including those that a split or merge opens meanwhile.
-async fn write_fresh(world: &Arc<World>, client: &Client) {
+/// Writes one record into each open shard, including those that a split or merge opens meanwhile. `writer` is the
+/// number of the client in the history.
+pub(super) async fn write_fresh(world: &Arc<World>, client: &Client, writer: u32) -> Vec<RecordPosition> {
     let producer = client.producer(&stream()).delivery_deadline(SERVES_WITHIN).build();
     let mut round = 0;
     loop {
@@ -82,30 +82,27 @@ async fn write_fresh(world: &Arc<World>, client: &Client) {
             sleep(Duration::from_millis(500)).await;
             continue;
         };
-        let mut all = true;
+        let mut written = Vec::new();
         for shard in &open {
-            let (record, sent) = fresh(shard, round);
+            let (record, sent) = fresh(shard, writer, round);
             let outcome = match producer.send(record).await {
                 Ok(delivery) => delivery.await,
                 Err(error) => Err(error),
             };
-            all &= outcome.is_ok();
+            written.extend(outcome.as_ref().ok().copied());
             producers::note(world, sent, outcome);
             round += 1;
         }
-        if all {
-            return;
+        if written.len() == open.len() {
+            return written;
         }
     }
 }
 
-fn fresh(shard: &ShardDescription, round: u64) -> (Record, Sent) {
-    let key = shard.range.start();
-    let partition_key = format!("fresh-{round}");
-    let data = format!("fresh {} {round}", shard.id).into_bytes();
-    let hash = Hash::of(&partition_key, &data);
-    let record = Record { explicit_hash_key: Some(key), ..Record::new(partition_key, data) };
-    (record, Sent { client: FRESH_CLIENT, key: 1_000_000 + round, serial: 0, hash, hash_key: key, call: now_ns() })
+fn fresh(shard: &ShardDescription, writer: u32, round: u64) -> (Record, Sent) {
+    let hash_key = shard.range.start();
+    let (record, sent) = producers::record(writer, u64::from(writer) + round, 0, 0);
+    (Record { explicit_hash_key: Some(hash_key), ..record }, Sent { hash_key, ..sent })
 }
 
 /// Cancels the drains of all nodes. The operation that cancels a drain may have been overtaken by the drain itself.

@@ -2,13 +2,13 @@
 //!
 //! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and no fetch
 //! skips one; only the offsets of a refused batch stay unused; an offset that exists is never out of range;
-//! a group gets back its last commit; a deletion removes the records below its offset, and no others.
+//! a group gets back its last commit; a deletion removes the records below its offset, and no others. A record may be missing
+//! only if a trim or its expiry can have removed it.
 
 mod admin;
 pub mod compacted;
 mod ledger;
 mod readers;
-mod trimmed;
 mod wire;
 mod writers;
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
@@ -26,13 +26,13 @@ use thalweg_types::Partitions;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{APP, REPLICATION, client, create};
-use crate::extras::Extras;
+use super::{APP, REPLICATION, client, create, now_ns, trims};
+use crate::faults::FaultKind;
+use crate::features::Features;
 use crate::logs;
 use crate::network::Dialler;
 use crate::world::{Phase, World};
 use ledger::{Ledger, Mark};
-use trimmed::Arrivals;
 use wire::{Connection, Failure, Partition};
 
 const TOPIC: &str = "topic";
@@ -52,9 +52,13 @@ const ENDS_WITHIN: Duration = Duration::from_secs(45);
 const LATE: Duration = Duration::from_secs(5);
 
 /// The streams that Kafka's clients use in a run.
-pub(super) fn streams(extras: Extras) -> impl Iterator<Item = StreamName> {
-    let uncompacted = [TOPIC, KEYED].into_iter().filter(move |_| extras.has_kafka).map(name);
-    uncompacted.chain(extras.compaction.map(|_| compacted::stream()))
+pub(super) fn streams(features: Features) -> impl Iterator<Item = StreamName> {
+    uncompacted_streams(features).chain(features.compaction.map(|_| compacted::stream()))
+}
+
+/// Those of them that can be tiered and trimmed.
+pub(super) fn uncompacted_streams(features: Features) -> impl Iterator<Item = StreamName> {
+    [TOPIC, KEYED].into_iter().filter(move |_| features.has_kafka).map(name)
 }
 
 fn name(stream: &str) -> StreamName {
@@ -80,24 +84,19 @@ pub async fn run(world: Arc<World>) {
     let mut numbers = FIRST_CLIENT..;
     let mut actor = || Actor::new(shared.clone(), numbers.next().expect("the range has no end"));
     let mut actors = JoinSet::new();
-    let is_trimmed = world.plan.extras.rebuilds;
-    if is_trimmed {
-        actors.spawn(trimmed::trim(actor(), TOPIC));
-        actors.spawn(trimmed::trim(actor(), KEYED));
-    } else {
-        actors.spawn(writers::put(actor()));
+    actors.spawn(writers::put(actor()));
+    if world.plan.has(FaultKind::Trim) {
+        actors.spawn(trim(actor(), TOPIC));
+        actors.spawn(trim(actor(), KEYED));
     }
     for index in [0, 3, PARTITIONS - 1] {
         let partition = Partition { stream: TOPIC, index };
         actors.spawn(writers::produce(actor(), partition));
         actors.spawn(writers::produce(actor(), Partition { stream: KEYED, index }));
-        // These consumers cannot tell which offsets a trim has removed.
-        if !is_trimmed {
-            actors.spawn(readers::follow(actor(), partition));
-            actors.spawn(readers::commit(actor(), partition));
-        }
+        actors.spawn(readers::follow(actor(), partition));
+        actors.spawn(readers::commit(actor(), partition));
     }
-    if world.plan.extras.changes_topic {
+    if world.plan.features.changes_topic {
         for index in [0, 3] {
             actors.spawn(admin::delete(actor(), Partition { stream: TOPIC, index }));
         }
@@ -110,10 +109,16 @@ pub async fn run(world: Arc<World>) {
         return world.violated("liveness", format!("a producer of Kafka waits {ENDS_WITHIN:?} after the faults"));
     }
     sleep(LATE).await;
-    let judging = async { if is_trimmed { trimmed::judge(actor()).await } else { judge(actor()).await } };
-    if timeout(ENDS_WITHIN, judging).await.is_err() {
+    if timeout(ENDS_WITHIN, judge(actor())).await.is_err() {
         world.violated("liveness", format!("Kafka's streams could not be read within {ENDS_WITHIN:?}"));
     }
+}
+
+/// Trims a stream until the load ends.
+async fn trim(actor: Actor, stream: &str) {
+    let world = &actor.shared.world;
+    let approve = |before| actor.shared.ledger(stream).approve_trim(before);
+    trims::trim_as_planned(world, &client(world, actor.number.into()), &name(stream), approve).await;
 }
 
 async fn judge(mut actor: Actor) {
@@ -128,52 +133,71 @@ async fn judge(mut actor: Actor) {
         marks.extend(readers::read_partition(&mut actor, partition).await);
         admin::judge_deletion(&mut actor, partition).await;
     }
-    shared.check(shared.topic.lock().judge(&marks));
-    shared.check(shared.topic.lock().judge_gaps(logs::was_refused));
-    let client = client(&shared.world, actor.number.into());
-    loop {
-        match readers::read_stream(&client, &name(KEYED)).await {
-            Ok(marks) => return shared.check(shared.keyed.lock().judge(&marks)),
-            Err(_) => actor.pause().await,
+    shared.check(shared.topic().judge(&marks));
+    shared.check(shared.topic().judge_gaps(logs::was_refused));
+    let marks = readers::read_stream(&client(&shared.world, actor.number.into()), &name(KEYED)).await;
+    shared.check(shared.ledger(KEYED).judge(&marks));
+    shared.world.cover("kafka: streams judged");
+}
+
+/// Judges both streams in a cluster that has loaded or restored a backup.
+pub(super) async fn judge_copy(world: &World, client: &Client, backup_began_ns: u64) {
+    for stream in uncompacted_streams(world.plan.features) {
+        let marks = readers::read_stream(client, &stream).await;
+        if let Err(broken) = world.kafka.of(world, stream.as_str()).judge_copy(&marks, backup_began_ns) {
+            world.violated("kafka", format!("in the copy of `{stream}`, {broken}"));
         }
+    }
+}
+
+/// What the clients know of both streams.
+#[derive(Default)]
+pub(crate) struct Ledgers {
+    topic: Mutex<Ledger>,
+    keyed: Mutex<Ledger>,
+}
+
+impl Ledgers {
+    /// The ledger of a stream, which knows what the clocks have done so far.
+    fn of(&self, world: &World, stream: &str) -> MutexGuard<'_, Ledger> {
+        let mut ledger = if stream == TOPIC { self.topic.lock() } else { self.keyed.lock() };
+        ledger.note_clocks(world.time.error_spread_ms(), world.time.moved_at_ms().map(|ms| ms * 1_000_000));
+        ledger
     }
 }
 
 /// What all clients share.
 struct Shared {
     world: Arc<World>,
-    topic: Mutex<Ledger>,
-    keyed: Mutex<Ledger>,
-    arrivals: Mutex<Arrivals>,
     /// The highest number of partitions that was acknowledged for the topic.
     partitions: AtomicI32,
 }
 
 impl Shared {
     fn new(world: Arc<World>) -> Arc<Shared> {
-        let partitions = AtomicI32::new(PARTITIONS);
-        Arc::new(Shared {
-            world,
-            topic: Mutex::default(),
-            keyed: Mutex::default(),
-            arrivals: Mutex::default(),
-            partitions,
-        })
+        Arc::new(Shared { world, partitions: AtomicI32::new(PARTITIONS) })
+    }
+
+    fn ledger(&self, stream: &str) -> MutexGuard<'_, Ledger> {
+        self.world.kafka.of(&self.world, stream)
+    }
+
+    fn topic(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger(TOPIC)
     }
 
     /// Call it before the records are sent for the first time.
-    fn send(&self, marks: &[Mark]) {
-        let skew_ms = self.world.plan.skew_ms.iter().map(|skew| skew.unsigned_abs()).max().unwrap_or(0);
-        let earliest = self.world.time.calendar().minus_ms(skew_ms);
-        marks.iter().for_each(|mark| self.arrivals.lock().send(*mark, earliest));
+    fn send(&self, stream: &str, marks: &[Mark]) {
+        let mut ledger = self.ledger(stream);
+        marks.iter().for_each(|mark| ledger.send(*mark, now_ns(), self.world.time.calendar()));
     }
 
     fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark]) {
+        let mut ledger = self.ledger(partition.stream);
         for (offset, mark) in (first_offset..).zip(marks) {
-            self.arrivals.lock().acknowledge(*mark);
-            match partition.stream {
-                TOPIC => self.check(self.topic.lock().place(partition.index, offset, *mark)),
-                _ => self.keyed.lock().acknowledge(*mark),
+            ledger.settle(*mark, Some(now_ns()));
+            if partition.stream == TOPIC {
+                self.check(ledger.place(partition.index, offset, *mark));
             }
         }
     }
@@ -225,10 +249,9 @@ impl Actor {
             (None, None) => {
                 // After the faults, a machine without a node is gone for good.
                 let is_tried = |node: &u64| is_loading || world.machine(*node).view().is_some();
-                // The clients of a compacted topic must reach the group coordinator, which may be on a spare machine.
-                let spares = if world.plan.extras.compaction.is_some() { world.plan.spares } else { 0 };
+                // The group coordinator may be on a spare machine.
                 let is_known = |node: &u64| *node <= world.plan.nodes || world.machine(*node).view().is_some();
-                let node = (1..=world.plan.nodes + spares)
+                let node = (1..=world.plan.nodes + world.plan.spares)
                     .filter(is_known)
                     .filter(is_tried)
                     .choose(&mut self.random)

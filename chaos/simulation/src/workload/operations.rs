@@ -27,7 +27,7 @@ impl Operation {
     /// Whether the operation is repeated until it succeeds. This holds for undoing an operation, and for
     /// removing a node, which is refused while the controller is still in contact with it.
     fn is_insisted_on(&self) -> bool {
-        self.undo || matches!(self.kind, FaultKind::ReplaceNode | FaultKind::ReturnEmpty)
+        self.undo || self.kind == FaultKind::ReplaceNode
     }
 }
 
@@ -45,10 +45,8 @@ pub async fn operate(world: Arc<World>, client: Client) {
     while let Some(operation) = to_do.recv().await {
         let is_about_shards =
             matches!(operation.kind, FaultKind::Split | FaultKind::Merge | FaultKind::Scale | FaultKind::Transfer);
-        let others = kafka::streams(world.plan.extras).filter(|_| is_about_shards);
-        // Every shard costs CPU time, so a run with a compacted topic reshards only that topic.
-        let affects_load = !is_about_shards || world.plan.extras.compaction.is_none();
-        for name in affects_load.then(stream).into_iter().chain(others) {
+        let others = kafka::streams(world.plan.features).filter(|_| is_about_shards);
+        for name in [stream()].into_iter().chain(others) {
             tokio::spawn(execute(world.clone(), client.clone(), name, operation));
         }
     }
@@ -106,7 +104,7 @@ async fn perform(world: &World, client: &Client, name: &StreamName, operation: O
         }
         FaultKind::Retention => {
             let (call, hours) = (now_ns(), 24 + (dice % 1_000) as u32);
-            let change = match world.plan.extras.tiering {
+            let change = match world.plan.features.tiering {
                 None => RetentionChange::Set,
                 // The checker requires that no record returns. On a tiered stream, only a change with a direction is final.
                 Some(_) if hours < streams.describe(name).await?.retention_hours => RetentionChange::Decrease,
@@ -137,7 +135,7 @@ async fn perform(world: &World, client: &Client, name: &StreamName, operation: O
             client.cluster().transfer_leader(name, shard.id, to).await?;
             done()
         }
-        FaultKind::ReplaceNode | FaultKind::ReturnEmpty => {
+        FaultKind::ReplaceNode => {
             client.cluster().remove(node).await?;
             done()
         }

@@ -1,6 +1,6 @@
 //! Producers that behave like the client libraries: they keep several requests in flight on one PutStream call, and after
 //! a failure send the unanswered ones again, in order, to any node. The checker verifies the order of each key.
-//! In the seeds that rebuild replicas, they also ask for partial responses.
+//! In some plans they also ask for partial responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ async fn call(world: &World, requests: &mut Requests, in_flight: &mut InFlight) 
     let node = requests.random.random_range(1..=world.plan.nodes);
     let mut service = timeout(ATTEMPT_TIMEOUT, connect(world, node)).await??;
     let mut outgoing = tonic::Request::new(outgoing);
-    if world.plan.extras.rebuilds {
+    if world.plan.features.asks_partial_responses {
         outgoing.metadata_mut().insert("thalweg-partial-responses", MetadataValue::from_static("1"));
     }
     let mut responses = timeout(ATTEMPT_TIMEOUT, service.put_stream(outgoing)).await??.into_inner();

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_client::{Connector, ProduceError, RecordPosition, ShardId};
+use thalweg_client::{ProduceError, RecordPosition, ShardId};
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::{PutRecord, PutRequest, PutResult};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::producers::{Records, note};
 use super::recorder::Sent;
-use super::{APP, stream};
-use crate::network::{Dialler, PUBLIC_PORT};
+use super::{channel, stream};
+use crate::network::PUBLIC_PORT;
 use crate::world::{Phase, World};
 
 /// The first number of these producers in the history.
@@ -88,7 +88,10 @@ async fn put(world: &World, mut request: PutRequest, random: &mut StdRng) -> Vec
     while began.elapsed() < GIVE_UP_AFTER {
         let node = random.random_range(1..=world.plan.nodes);
         match timeout(ATTEMPT_TIMEOUT, put_at(world, node, request.clone())).await {
-            Ok(Ok(results)) if results.iter().all(|result| result.failure.is_none()) => return results,
+            Ok(Ok(results)) if results.iter().all(|result| result.failure.is_none()) => {
+                world.cover("plain records written");
+                return results;
+            }
             Ok(Ok(results)) => last = results,
             Ok(Err(error)) => world.trace(format_args!("plain: node {node}: {error}")),
             Err(_) => {}
@@ -101,10 +104,7 @@ async fn put(world: &World, mut request: PutRequest, random: &mut StdRng) -> Vec
 }
 
 pub(super) async fn connect(world: &World, node: u64) -> Result<PlainRecordServiceClient<Channel>, String> {
-    let endpoint = Endpoint::from_shared(format!("http://node-{node}:{PUBLIC_PORT}")).expect("a valid address");
-    let dialler = Dialler::new(APP, world.connections.clone());
-    let channel = Connector::connect(&dialler, endpoint).await.map_err(|error| error.to_string())?;
-    Ok(PlainRecordServiceClient::new(channel))
+    channel(world, node, PUBLIC_PORT).await.map(PlainRecordServiceClient::new).map_err(|error| error.to_string())
 }
 
 pub(super) async fn put_at(world: &World, node: u64, request: PutRequest) -> Result<Vec<PutResult>, String> {

@@ -81,5 +81,5 @@ fn stray(owner: &ShardDescription, serial: u64) -> (Record, Sent) {
     let hash = Hash::of(&partition_key, &data);
     let record = Record { explicit_hash_key: Some(hash_key), ..Record::new(partition_key, data) };
     let key = 2_000_000 + serial;
-    (record, Sent { client: STRAY_CLIENT, key, serial: 0, hash, hash_key, call: now_ns() })
+    (record, Sent { client: STRAY_CLIENT, key, serial: 0, hash, hash_key, call: now_ns(), sdk_attempts: None })
 }

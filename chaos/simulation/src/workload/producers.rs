@@ -21,6 +21,7 @@ use crate::world::{Phase, World};
 const OPEN_MAX: usize = 256;
 /// Usual batch size of a producer.
 const BATCH_BYTES: usize = 256 * 1024;
+const BATCH_RECORDS: usize = 1_000;
 
 /// Runs a producer until the load ends and every record has an outcome.
 pub async fn produce(world: Arc<World>, number: u32) {
@@ -30,7 +31,8 @@ pub async fn produce(world: Arc<World>, number: u32) {
     let batch_bytes = (world.plan.tuning.segment_bytes as usize / 2).min(BATCH_BYTES);
     let client = client(&world, 100 + u64::from(number));
     let builder = client.producer(&stream()).delivery_deadline(load.delivery_deadline);
-    let producer = builder.batch_bytes(batch_bytes).build();
+    let producer =
+        builder.batch_bytes(batch_bytes).batch_records(load.batch_records_max.unwrap_or(BATCH_RECORDS)).build();
     let mut phase = world.phase.subscribe();
     let mut ticks = interval(Duration::from_secs(1) / load.records_per_second);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -94,7 +96,7 @@ pub fn record(client: u32, key: u64, serial: u64, bytes: usize) -> (Record, Sent
     let partition_key = format!("key-{key}");
     let hash = Hash::of(&partition_key, &data);
     let hash_key = HashKey::of_partition_key(&partition_key);
-    (Record::new(partition_key, data), Sent { client, key, serial, hash, hash_key, call: now_ns() })
+    (Record::new(partition_key, data), Sent { client, key, serial, hash, hash_key, call: now_ns(), sdk_attempts: None })
 }
 
 /// Records an outcome, and checks an acknowledgement against the disks.

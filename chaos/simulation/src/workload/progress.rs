@@ -120,8 +120,8 @@ async fn follow(world: &World, node: u64, on_records: impl Fn(ShardId)) -> turmo
     let start = Some(GroupStart { at: Some(group_start::At::Latest(true)) });
     let request = FollowRequest { stream_name: stream().to_string(), start, ..FollowRequest::default() };
     let mut request = tonic::Request::new(request);
-    if world.plan.extras.has_zones {
-        request.metadata_mut().insert(thalweg_proto::zone::ZONE_HEADER, crate::node::zone(node).parse()?);
+    if world.plan.features.has_zones {
+        request.metadata_mut().insert(thalweg_proto::zone::ZONE_HEADER, world.plan.zone(node).parse()?);
     }
     let mut responses = plain::connect(world, node).await?.follow(request).await?.into_inner();
     // The libraries use keepalive pings to notice a connection that a power cut has left open.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use thalweg_checker::{Census, Hash, Receipt, Settle, Settlement, check_queue};
 use thalweg_client::queue::{Queue, ReceivedRecord, Rejection};
 use thalweg_client::queues::{QueueCounts, QueueSettings};
@@ -24,7 +25,8 @@ const HELD_MAX: usize = 3;
 const EMPTYING_AT_ONCE: usize = 16;
 
 /// The queue of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct QueuePlan {
     /// Number of workers, besides the one for dead letters.
     pub workers: u64,
@@ -184,7 +186,7 @@ async fn run(world: &World, plan: QueuePlan, number: u64) {
 
 /// Counts and empties the queue, and reports what the checker finds.
 pub async fn finish(world: &World) {
-    if world.plan.extras.queue.is_none() {
+    if world.plan.features.queue.is_none() {
         return;
     }
     let client = client(world, 741);

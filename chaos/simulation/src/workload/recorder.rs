@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_checker::{
-    Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Report, Reshard,
-    RetentionChange, Seen, Start, Trim, TrimRequest, Write,
+    Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Reshard, RetentionChange, Seen,
+    Start, Trim, TrimRequest, Write,
 };
 use thalweg_client::{ConsumedRecord, ShardDescription, ShardId};
 use thalweg_types::{HashKey, HashRange};
@@ -26,6 +26,8 @@ pub struct Sent {
     pub hash_key: HashKey,
     /// When it is sent, in nanoseconds.
     pub call: u64,
+    /// The number of attempts if an AWS SDK has sent it; `None` for an idempotent producer.
+    pub sdk_attempts: Option<u32>,
 }
 
 /// The hash key range, the parents and the last position of a shard.
@@ -67,15 +69,15 @@ impl Recorder {
 
     /// Records the outcome of a write.
     pub fn wrote(&self, sent: Sent, done: u64, outcome: Outcome<Place>) {
-        let Sent { client, key, serial, hash, hash_key, call } = sent;
+        let Sent { client, key, serial, hash, hash_key, call, sdk_attempts } = sent;
         self.history.lock().writes.push(Write {
             client,
             key,
             serial,
             hash,
             hash_key: Some(hash_key),
-            producer: Producer::Idempotent,
-            attempts: 1,
+            producer: if sdk_attempts.is_some() { Producer::Sdk } else { Producer::Idempotent },
+            attempts: sdk_attempts.unwrap_or(1),
             call,
             done,
             outcome,
@@ -239,7 +241,7 @@ impl Recorder {
     }
 
     /// Runs a check on the history so far.
-    pub fn check(&self, check: impl FnOnce(&History) -> Report) -> Report {
+    pub fn check<T>(&self, check: impl FnOnce(&History) -> T) -> T {
         check(&self.history.lock())
     }
 

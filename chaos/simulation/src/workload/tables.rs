@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use thalweg_checker::{Content, ItemAccess, ItemOperation, WriteOutcome, check_items};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
@@ -20,7 +21,8 @@ const FIRST_CLIENT: u64 = 900;
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
 /// The clients of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TablesPlan {
     clients: u64,
     items: u64,
@@ -33,9 +35,7 @@ pub struct TablesPlan {
 }
 
 impl TablesPlan {
-    /// Draws from a random stream of its own.
-    pub(crate) fn draw(seed: u64) -> TablesPlan {
-        let mut random = StdRng::seed_from_u64(seed ^ 0x7461_626c_6573_3031);
+    pub(crate) fn draw(random: &mut StdRng) -> TablesPlan {
         TablesPlan {
             clients: random.random_range(2..=5),
             items: random.random_range(2..=4),

@@ -1,18 +1,19 @@
 //! An operator gives the cluster [storage](crate::store), turns tiering on and off, changes how long records stay local,
-//! trims the stream under load, and fills and deletes other tiered streams.
+//! also in Kafka's streams, trims the stream under load, and fills and deletes other tiered streams.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use thalweg_checker::{check_expired_objects, check_tiering};
 use thalweg_client::tiering::TieringStorage;
 use thalweg_client::{Client, CreateStream, Edit, Record, StreamName, StreamPatch, StreamSettings};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{REPLICATION, client, now_ns, stream};
-use crate::store::StorePlan;
+use super::{REPLICATION, client, kafka, now_ns, stream};
+use crate::faults::FaultKind;
 use crate::world::{Phase, World};
 
 /// The address of the storage.
@@ -26,10 +27,9 @@ const DELETED_WITHIN: Duration = Duration::from_secs(90);
 const SEEN_WITHIN_MS: u64 = 100;
 
 /// The tiering of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TieringPlan {
-    /// How the storage fails.
-    pub store: StorePlan,
     /// How long expired objects stay.
     pub delete_after_secs: u64,
     /// The longest time for which records stay local.
@@ -43,7 +43,6 @@ pub struct TieringPlan {
 impl TieringPlan {
     pub(crate) fn draw(random: &mut StdRng) -> TieringPlan {
         TieringPlan {
-            store: StorePlan::draw(random),
             delete_after_secs: [1, 4, 15][random.random_range(0..3)],
             keep_local_secs_max: [1, 5, 20][random.random_range(0..3)],
             trims: random.random_bool(0.6),
@@ -102,7 +101,10 @@ impl Operator<'_> {
     async fn keep_local(&mut self, is_on: bool) -> anyhow::Result<()> {
         let secs = self.random.random_range(1..=self.plan.keep_local_secs_max);
         let keep_local_secs = if is_on { Edit::Set(secs) } else { Edit::Clear };
-        self.client.streams().update(&stream(), &StreamPatch { keep_local_secs, ..StreamPatch::default() }).await?;
+        let patch = StreamPatch { keep_local_secs, ..StreamPatch::default() };
+        for name in [stream()].into_iter().chain(kafka::uncompacted_streams(self.world.plan.features)) {
+            self.client.streams().update(&name, &patch).await?;
+        }
         Ok(())
     }
 
@@ -133,7 +135,7 @@ impl Operator<'_> {
 /// A copy whose move was confirmed has stopped the deletions, or even taken the objects. In that case the original holds
 /// its jobs until the operator takes the objects back.
 pub async fn reclaim(world: &World, client: &Client) {
-    if world.plan.extras.tiering.is_none() || !world.plan.extras.backs_up {
+    if world.plan.features.tiering.is_none() || !world.plan.has(FaultKind::MovedCluster) {
         return;
     }
     let (tiering, deadline) = (client.tiering(), Instant::now() + STEP_TIMEOUT);
@@ -148,7 +150,7 @@ pub async fn reclaim(world: &World, client: &Client) {
 
 /// Waits until the objects are deleted that have expired by now.
 pub async fn finish(world: &World) {
-    if world.plan.extras.tiering.is_none() {
+    if world.plan.features.tiering.is_none() {
         return;
     }
     let (client, deadline) = (client(world, 781), Instant::now() + DELETED_WITHIN);
@@ -169,7 +171,7 @@ pub async fn finish(world: &World) {
 
 /// Reports what the checker finds in the cuts and the objects.
 pub fn judge(world: &World) {
-    let Some(plan) = world.plan.extras.tiering else { return };
+    let Some(plan) = world.plan.features.tiering else { return };
     // One node's clock dates the expiry, and perhaps another one's the deletion.
     let skew_ms =
         world.plan.skew_ms.iter().max().zip(world.plan.skew_ms.iter().min()).map_or(0, |(a, b)| a.abs_diff(*b));

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use thalweg_checker::{AnomalyKind, Call, CalledRecord, Hash, check_calls};
 use thalweg_client::triggers::TriggerSettings;
 use thalweg_client::{Client, CreateStream, GroupStart, StreamName, UserRecord};
@@ -17,7 +18,7 @@ use thalweg_lanes::Answer;
 use thalweg_triggers::{StandIn, TriggerOptions};
 use tokio::time::{Instant, sleep};
 
-use super::{REPLICATION, client, stream};
+use super::{LASTING_RETENTION_HOURS, REPLICATION, client, stream};
 use crate::elsewhere::Elsewhere;
 use crate::machine::Machine;
 use crate::plan::Plan;
@@ -26,8 +27,6 @@ use crate::world::{Phase, World};
 pub(super) const NAME: &str = "mail";
 const HOST: &str = "receiver";
 pub(super) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-/// Longer than all the time that passes in a run, so that no dead letter expires.
-const LETTERS_RETENTION_HOURS: u32 = 365 * 24;
 /// The longest time for which a call hangs.
 const HANG_MS_MAX: u64 = 8_000;
 /// With every third seed, the receiver fails for all records during the first part of each period.
@@ -37,7 +36,8 @@ const OUTAGE_PERIOD_MS: u64 = 50_000;
 const CALLED_WITHIN: Duration = Duration::from_secs(70);
 
 /// The trigger of a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TriggerPlan {
     /// The memory of a node's triggers.
     pub room_bytes: u64,
@@ -51,7 +51,7 @@ pub struct TriggerPlan {
 
 impl TriggerPlan {
     pub(crate) fn draw(plan: &Plan, random: &mut StdRng) -> TriggerPlan {
-        let records_a_second = (plan.load.producers + plan.extras.plain_producers) * plan.load.records_per_second;
+        let records_a_second = plan.records_per_second();
         TriggerPlan {
             room_bytes: [1 << 15, 1 << 18, 1 << 24][random.random_range(0..3)],
             // With smaller batches, the trigger would be too slow for the load.
@@ -87,7 +87,7 @@ pub(crate) fn outgoing() -> Outgoing {
 
 /// What one run of a node gives to its triggers.
 pub(crate) fn node_options(world: &Arc<World>, machine: &Arc<Machine>) -> TriggerOptions {
-    let Some(plan) = world.plan.extras.trigger else { return TriggerOptions::default() };
+    let Some(plan) = world.plan.features.trigger else { return TriggerOptions::default() };
     let random = Mutex::new(StdRng::seed_from_u64(world.plan.seed ^ (machine.id.0 << 32) ^ world.time.now_ms()));
     let receiver: Arc<dyn StandIn> = match world.is_original(machine) {
         true => Arc::new(Receiver { world: world.clone(), plan, random, outage: Mutex::default() }),
@@ -175,7 +175,7 @@ impl Receiver {
 pub async fn operate(world: Arc<World>, plan: TriggerPlan) {
     let (client, mut random) = (client(&world, 720), StdRng::seed_from_u64(world.plan.seed ^ 720));
     let (triggers, settings) = (client.triggers(), plan.settings(&mut random));
-    let (replication, retention_hours) = (Some(REPLICATION), Some(LETTERS_RETENTION_HOURS));
+    let (replication, retention_hours) = (Some(REPLICATION), Some(LASTING_RETENTION_HOURS));
     let letters = CreateStream { shard_count: Some(1), replication, retention_hours, ..CreateStream::default() };
     while client.streams().create(&letters_stream(), letters.clone()).await.is_err()
         && client.streams().describe(&letters_stream()).await.is_err()
@@ -200,7 +200,7 @@ pub async fn operate(world: Arc<World>, plan: TriggerPlan) {
 
 /// Waits until no record is missing in the calls and the dead letters, and reports what the checker finds in them.
 pub async fn finish(world: &World) {
-    if world.plan.extras.trigger.is_none() {
+    if world.plan.features.trigger.is_none() {
         return;
     }
     let (client, deadline) = (client(world, 721), Instant::now() + CALLED_WITHIN);

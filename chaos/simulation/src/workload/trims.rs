@@ -1,5 +1,5 @@
-//! An operator trims recent records while a node is absent, full or being replaced. Its replicas then continue from
-//! snapshots, or trim early.
+//! An operator trims recent records, usually while a node is absent, full or being replaced. Its replicas then continue
+//! from snapshots, or trim early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,9 @@ use thalweg_types::UnixMillis;
 use tokio::time::{Instant, sleep_until};
 
 use super::{client, now_ns, open_shards_of, stream};
-use crate::extras::TRIMMED_EVENTS;
+use crate::faults::FaultKind;
 use crate::world::{Phase, World};
 
-/// Time between a trim and the end of its event, in which the trim usually takes effect.
-const LEAD_MS: u64 = 2_000;
 /// Maximum age of the oldest record that a trim keeps.
 const KEPT_MS_MAX: u64 = 5_000;
 
@@ -23,12 +21,12 @@ pub(super) async fn operate(world: Arc<World>) {
         world.recorder.trim_requested(now_ns(), before.0);
         before
     };
-    trim_during_events(&world, &client(&world, 790), &stream(), note).await;
+    trim_as_planned(&world, &client(&world, 795), &stream(), note).await;
 }
 
-/// Trims a stream once in each of the [`TRIMMED_EVENTS`]. Call it when the load begins. `approve` receives the time of
-/// each trim before it is requested, and may lower it.
-pub(super) async fn trim_during_events(
+/// Trims a stream once for each [`FaultKind::Trim`]. Call it when the load begins. `approve` receives the time of each trim
+/// before it is requested, and may lower it.
+pub(super) async fn trim_as_planned(
     world: &World,
     client: &Client,
     name: &StreamName,
@@ -36,11 +34,12 @@ pub(super) async fn trim_during_events(
 ) {
     let began = Instant::now();
     let mut phase = world.phase.subscribe();
-    for event in world.plan.events.iter().filter(|event| TRIMMED_EVENTS.contains(&event.id)) {
+    for event in world.plan.events.iter().filter(|event| event.kind == FaultKind::Trim) {
         let trim = async {
-            sleep_until(began + Duration::from_millis(event.at_ms + event.for_ms - LEAD_MS)).await;
+            sleep_until(began + Duration::from_millis(event.at_ms)).await;
             let before = approve(recent_arrival(world, client, name, event.dice).await?);
             client.streams().trim(name, before).await?;
+            world.cover("operator: stream trimmed");
             anyhow::Ok(before)
         };
         let trimmed = tokio::select! {

@@ -56,7 +56,7 @@ pub async fn work(world: Arc<World>) {
         world.trace(format_args!("app: the group is not created yet: {error}"));
         sleep(Duration::from_millis(500)).await;
     }
-    for number in 0..world.plan.extras.workers {
+    for number in 0..world.plan.features.workers {
         tokio::spawn(run(world.clone(), number));
     }
 }
@@ -91,6 +91,7 @@ async fn run(world: Arc<World>, number: u32) {
                 sleep(Duration::from_millis(pause_ms)).await;
             }
             worker.done(&batch);
+            world.cover("worker handled a batch");
         }
         if random.random_bool(0.5) {
             worker.leave().await;
@@ -105,7 +106,7 @@ async fn run(world: Arc<World>, number: u32) {
 
 /// Waits until the group has handled every acknowledged record that still exists.
 pub async fn wait_handled(world: &World) {
-    if world.plan.extras.workers == 0 {
+    if world.plan.features.workers == 0 {
         return;
     }
     let deadline = Instant::now() + HANDLED_WITHIN;

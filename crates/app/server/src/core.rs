@@ -172,9 +172,9 @@ impl Core {
         })
     }
 
-    /// Builds the fronts that speak gRPC, and the runner of jobs. With `kafka_access`, it builds the Kafka front too.
-    pub fn public_services(&mut self, calling: &Calling, kafka_access: Option<&Arc<Access>>) -> PublicServices {
-        fronts::build(self, calling, None, kafka_access)
+    /// Builds the fronts for gRPC, Kinesis and Kafka, and the runner of jobs.
+    pub fn public_services(&mut self, calling: &Calling, access: &Arc<Access>) -> PublicServices {
+        fronts::build(self, calling, None, access)
     }
 
     /// The services for other nodes.

@@ -119,7 +119,8 @@ pub struct Calling {
     pub stores: Option<OpenStore>,
 }
 
-/// What only a node on sockets has. Without it, the fronts that speak HTTP are left out.
+/// What only a node on sockets has. Without it, the Kinesis front has its default settings, and the other fronts that speak
+/// HTTP are left out.
 #[derive(Clone, Copy)]
 pub(crate) struct HttpParts<'a> {
     pub(crate) config: &'a Config,
@@ -134,6 +135,7 @@ struct FrontParts<'a> {
     core: &'a Core,
     calling: &'a Calling,
     http: Option<HttpParts<'a>>,
+    access: &'a Arc<Access>,
     node: NodeHandles,
     sizes: Sizes,
     /// Opens the storage for tiered records and backups.
@@ -166,19 +168,19 @@ pub struct PublicServices {
     /// What the fronts do in the background, such as measuring the lag of consumer groups.
     pub tasks: Vec<BoxFuture<'static, ()>>,
     /// Answers all requests that are not gRPC.
-    pub(crate) http: Router,
+    pub http: Router,
     pub(crate) metrics: Collectors,
     pub(crate) cross_zone: Arc<CrossZoneBytes>,
     /// Serves the connections that speak Kafka's protocol.
     pub kafka: Option<Arc<Kafka>>,
 }
 
-/// Builds all fronts, and lets `core` drain them when it shuts down. Without `kafka_access`, there is no Kafka front.
+/// Builds all fronts, and lets `core` drain them when it shuts down.
 pub(crate) fn build(
     core: &mut Core,
     calling: &Calling,
     http: Option<HttpParts<'_>>,
-    kafka_access: Option<&Arc<Access>>,
+    access: &Arc<Access>,
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
     let isolation = core.checks().isolation();
@@ -204,8 +206,8 @@ pub(crate) fn build(
     };
     let topics = http.map(|http| http.config.topic_defaults()).unwrap_or_default();
     let compression = http.map(|http| http.config.kafka_fetch_compression).unwrap_or_default();
-    let kafka =
-        kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone(), topics, compression));
+    let has_kafka = http.is_none_or(|http| http.config.kafka);
+    let kafka = has_kafka.then(|| kafka::kafka(core, calling, access.clone(), node.clone(), topics, compression));
     let consumer_groups =
         consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);
@@ -221,6 +223,7 @@ pub(crate) fn build(
         core,
         calling,
         http,
+        access,
         node,
         sizes,
         stores,

@@ -178,7 +178,7 @@ impl Node {
             &mut core,
             &calling,
             Some(HttpParts { config: &config, access: &access, tls: tls.as_ref(), dev }),
-            config.kafka.then_some(&access),
+            &access,
         );
         let ports = PortParts { tls, grpc_access, metrics_token, unfound };
         serve::start(&mut core, listeners, &calling, fronts, ports);

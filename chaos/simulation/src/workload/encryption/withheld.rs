@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::RETRY;
 use crate::key_files::{REREAD_MAX, WITHHELD_NAME};
-use crate::workload::{REPLICATION, client, create, queue};
+use crate::workload::{LASTING_RETENTION_HOURS, REPLICATION, client, create, queue};
 use crate::world::{Phase, World};
 
 const QUEUE: &str = "waiting";
@@ -24,17 +24,13 @@ const WAIT: Duration = Duration::from_secs(1);
 /// Maximum time from the end of the faults until the queue is counted and has delivered its records.
 const ENDS_WITHIN: Duration = Duration::from_secs(120);
 
-/// The other seeds restore all streams into a second cluster, and let records expire.
-pub(super) fn is_part_of(world: &World) -> bool {
-    world.plan.extras.serves_kafka()
-}
-
 /// Writes the records, removes their key, and creates the queue.
 pub(super) async fn prepare(world: &World, client: &Client) {
     let name: StreamName = WITHHELD_NAME.parse().expect("a valid name");
     let settings = CreateStream {
         shard_count: Some(1),
         replication: Some(REPLICATION),
+        retention_hours: Some(LASTING_RETENTION_HOURS),
         settings: StreamSettings { encryption_key: Some(WITHHELD_NAME.to_owned()), ..StreamSettings::default() },
         ..CreateStream::default()
     };
@@ -54,9 +50,6 @@ pub(super) async fn prepare(world: &World, client: &Client) {
 
 /// Runs the worker until it has received all records.
 pub(super) async fn run(world: &World) {
-    if !is_part_of(world) {
-        return;
-    }
     let client = client(world, 802);
     while *world.phase.borrow() == Phase::Load {
         match client.queue(QUEUE).receive(RECORDS, WAIT).await.map(|received| received.records.len()) {

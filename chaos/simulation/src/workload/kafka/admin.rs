@@ -30,7 +30,7 @@ pub(super) async fn delete(mut actor: Actor, partition: Partition) {
             // A deposed leader may not know the newest deletion, so the start has no lower bound during the faults.
             2 => {
                 if let Ok(start) = actor.call("start", async |it: &mut Connection| it.start(partition).await).await {
-                    shared.check(shared.topic.lock().note_start(partition.index, start, 0));
+                    shared.check(shared.topic().note_start(partition.index, start, 0));
                 }
             }
             _ => {}
@@ -39,11 +39,11 @@ pub(super) async fn delete(mut actor: Actor, partition: Partition) {
 }
 
 async fn delete_below(actor: &mut Actor, partition: Partition, offset: i64) {
-    actor.shared.topic.lock().request_deletion(partition.index, offset);
+    actor.shared.topic().request_deletion(partition.index, offset);
     let deleted = actor.call("delete", async |it: &mut Connection| it.delete_records(partition, offset).await).await;
     let shared = &actor.shared;
     match deleted {
-        Ok(start) => shared.check(shared.topic.lock().acknowledge_deletion(partition.index, offset, start)),
+        Ok(start) => shared.check(shared.topic().acknowledge_deletion(partition.index, offset, start)),
         Err(Failure::OUT_OF_RANGE) => {
             shared.violated(format!("offset {offset} of {partition:?} was read, and its deletion is out of range"));
         }
@@ -54,7 +54,7 @@ async fn delete_below(actor: &mut Actor, partition: Partition, offset: i64) {
 /// Checks after the faults that the records of acknowledged deletions are gone.
 pub(super) async fn judge_deletion(actor: &mut Actor, partition: Partition) {
     let shared = actor.shared.clone();
-    let deleted_until = shared.topic.lock().deletion(partition.index).acknowledged;
+    let deleted_until = shared.topic().deletion(partition.index).acknowledged;
     if deleted_until == 0 {
         return;
     }
@@ -70,7 +70,7 @@ pub(super) async fn judge_deletion(actor: &mut Actor, partition: Partition) {
     }
     loop {
         match actor.call("start", async |it: &mut Connection| it.start(partition).await).await {
-            Ok(start) => return shared.check(shared.topic.lock().note_start(partition.index, start, deleted_until)),
+            Ok(start) => return shared.check(shared.topic().note_start(partition.index, start, deleted_until)),
             Err(_) => actor.pause().await,
         }
     }

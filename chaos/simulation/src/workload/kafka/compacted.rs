@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
+use serde::{Deserialize, Serialize};
 use thalweg_catalog::{KafkaSettings, StreamSettings};
 use thalweg_checker::{CompactedHistory, Scan, check_compaction};
 use thalweg_client::{Client, CreateStream, StreamName};
@@ -21,21 +22,24 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::wire::Partition;
-use super::{Actor, ENDS_WITHIN, FIRST_CLIENT, PARTITIONS, Shared, name};
-use crate::workload::{REPLICATION, create};
+use super::{Actor, ENDS_WITHIN, PARTITIONS, Shared, name};
+use crate::workload::{LASTING_RETENTION_HOURS, REPLICATION, create};
 use crate::world::{Phase, World};
 
 const TOPIC: &str = "compacted";
+/// Number of the first client, which is also its producer id.
+const FIRST_CLIENT: u32 = 1_300;
 /// The partitions with a writer, and after how many records it stops. Old values must also survive without new writes.
 const WRITTEN: [(i32, usize); 4] = [(0, usize::MAX), (1, 60), (3, usize::MAX), (PARTITIONS - 1, 300)];
 /// `max.compaction.lag.ms`, so that the last records are compacted too.
 const LAG_MS_MAX: u64 = 8_000;
 /// Maximum time from the last write until nothing is left to remove. Wrong clocks may have dated records ahead.
-const COMPACTS_WITHIN: Duration = Duration::from_secs(240);
+const COMPACTS_WITHIN: Duration = Duration::from_secs(200);
 const POLL: Duration = Duration::from_secs(2);
 
 /// The settings of the topic and of the nodes' compaction.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct CompactionPlan {
     /// `delete.retention.ms`.
     pub tombstone_retention_ms: u64,
@@ -87,7 +91,7 @@ pub(crate) async fn prepare(world: &World, client: &Client, plan: CompactionPlan
     let settings = CreateStream {
         shard_count: Some(2),
         replication: Some(REPLICATION),
-        retention_hours: (!plan.deletes).then_some(u32::MAX),
+        retention_hours: Some(if plan.deletes { LASTING_RETENTION_HOURS } else { u32::MAX }),
         settings: StreamSettings {
             partitions: Some(Partitions(PARTITIONS as u32)),
             kafka: KafkaSettings { values, ..KafkaSettings::default() },
@@ -113,6 +117,9 @@ impl Table {
 
     /// Tombstones age by the nodes' clocks, so the errors of those clocks shorten the guarantee.
     fn tombstone_retention_ns(&self) -> u64 {
+        if self.world.time.was_moved() {
+            return 0;
+        }
         self.plan.tombstone_retention_ms.saturating_sub(self.world.time.error_spread_ms()) * 1_000_000
     }
 
@@ -157,6 +164,10 @@ pub async fn run(world: Arc<World>, plan: CompactionPlan) {
         let _ = world.phase.subscribe().wait_for(|phase| *phase != Phase::Load).await.is_ok();
         if timeout(ENDS_WITHIN, async { tokio::join!(writers.join_all(), readers.join_all()) }).await.is_err() {
             return world.violated("liveness", format!("a client of `{TOPIC}` waits {ENDS_WITHIN:?} after the faults"));
+        }
+        // By design, compaction reports records that are dated in the future, and waits.
+        if world.time.has_leapt() {
+            return;
         }
         let mut pending = String::new();
         if timeout(COMPACTS_WITHIN, await_compaction(actor(), &tables, &mut pending)).await.is_err() {

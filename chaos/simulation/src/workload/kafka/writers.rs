@@ -12,7 +12,7 @@ use thalweg_client::{Attributes, Header};
 use super::ledger::Mark;
 use super::wire::{Connection, Failure, Partition};
 use super::{Actor, HEADER, TOPIC};
-use crate::workload::client;
+use crate::workload::{client, now_ns};
 
 /// Batches on their way, as in Kafka's clients.
 const IN_FLIGHT_MAX: usize = 5;
@@ -74,7 +74,7 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         while waiting.len() < in_flight {
             let count = actor.random.random_range(1..=RECORDS_MAX);
             let batch = Batch { sequence, marks: (0..count).map(|_| marks.next(&mut actor)).collect() };
-            actor.shared.send(&batch.marks);
+            actor.shared.send(partition.stream, &batch.marks);
             waiting.push_back(batch);
             sequence += count as i32;
         }
@@ -96,7 +96,12 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         };
         // The first batch of the connection follows an acknowledged one.
         if actor.call("produce", sending).await == Err(Failure::OUT_OF_ORDER) {
-            return shared.violated(format!("a batch that is in order is refused in {partition:?}"));
+            let (writer, Batch { sequence, marks }) = (actor.number, &waiting[0]);
+            // No shard has to remember a batch for longer than its retention, and no real producer retries that long.
+            if !shared.ledger(partition.stream).may_have_expired(&marks[0]) {
+                shared.violated(format!("{partition:?} refuses batch {sequence} of {writer} as out of order"));
+            }
+            return;
         }
     }
 }
@@ -113,12 +118,13 @@ pub(super) async fn put(mut actor: Actor) {
             let mark = marks.next(&mut actor);
             let attributes = Attributes::NONE.with_header(Header::new(HEADER, &mark.data())).expect("it is small");
             let record = thalweg_client::Record::new(format!("key-{}", mark.key), mark.data());
-            deliveries.extend(producer.try_send_with(record, attributes).map(|delivery| (mark, delivery)));
+            let Ok(delivery) = producer.try_send_with(record, attributes) else { continue };
+            actor.shared.send(TOPIC, &[mark]);
+            deliveries.push((mark, delivery));
         }
         for (mark, delivery) in deliveries {
-            if delivery.await.is_ok() {
-                actor.shared.topic.lock().acknowledge(mark);
-            }
+            let acknowledged_ns = delivery.await.is_ok().then(now_ns);
+            actor.shared.topic().settle(mark, acknowledged_ns);
         }
     }
 }

@@ -29,19 +29,15 @@ const MISSING_TOPICS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node whose front is switched off still leads shards of topics.
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    if parts.http.is_some() {
-        parts.core.host().find_commits_with(commit_finder(parts.calling.client.clone()));
-    }
+    parts.core.host().find_commits_with(commit_finder(parts.calling.client.clone()));
     let directory = Arc::new(ImageDirectory { image: parts.core.image() });
     let front = Front::default().service(partition_service(parts.core.host().clone(), directory));
     let Some(kafka) = &parts.kafka else { return front };
-    let front = front.metrics(None, CallMetrics::of_kafka(kafka.calls())).task(kafka.clone().coordinate());
-    match parts.http {
-        Some(_) => front
-            .task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image()))
-            .task(report_missing_topics(kafka.clone(), parts.core.controller().problems())),
-        None => front,
-    }
+    front
+        .metrics(None, CallMetrics::of_kafka(kafka.calls()))
+        .task(kafka.clone().coordinate())
+        .task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image()))
+        .task(report_missing_topics(kafka.clone(), parts.core.controller().problems()))
 }
 
 fn commit_finder(client: Client) -> FindCommits {

@@ -11,7 +11,7 @@ use thalweg_console::ConsoleMode;
 use thalweg_consumer_groups::kcl_service;
 use thalweg_shard::FetchCalls;
 
-use super::{Front, FrontParts, HttpParts};
+use super::{Front, FrontParts};
 use crate::Config;
 use crate::dev::DevLink;
 use crate::health::isolation::Isolation;
@@ -24,13 +24,15 @@ use crate::metrics::video::VideoMetrics;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let Some(HttpParts { config, access, dev, .. }) = parts.http else { return Front::default() };
+    let defaults = Config::default();
+    let config = parts.http.map_or(&defaults, |http| http.config);
+    let dev = parts.http.and_then(|http| http.dev);
     parts.core.host().fetch_calls_with(fetch_calls(parts.calling.client.clone()));
     let gateway = Gateway::new(GatewayParts {
         client: with_nearby_reads(&parts.calling.client, config.kinesis_zone_reads),
         catalog: parts.core.controller().catalog(),
         clock: parts.core.clock(),
-        access: access.clone(),
+        access: parts.access.clone(),
         seed: parts.calling.seed,
         config: gateway_config(config, parts),
     });

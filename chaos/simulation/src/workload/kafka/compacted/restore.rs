@@ -31,7 +31,7 @@ pub(super) async fn back_up_and_restore(mut actor: Actor, tables: &[Arc<Table>])
     let world = actor.shared.world.clone();
     let store = Store::in_memory();
     let saved = back_up_repeatedly(&mut actor, &store).await;
-    actor.host = Some(world.standby.name.clone());
+    actor.host = Some(world.restored_topic.name.clone());
     let restored = timeout(COMPACTS_WITHIN, restore_and_read(&mut actor, &store, &saved, tables)).await;
     match restored.context("the topic was not restored, read and compacted in time").flatten() {
         Ok(()) => world.cover("compaction: backup restored"),
@@ -51,7 +51,7 @@ async fn back_up_repeatedly(actor: &mut Actor, store: &Store) -> Saved {
         }
         sleep(Duration::from_millis(actor.random.random_range(3_000..10_000))).await;
         let began_ns = now_ns();
-        let now = world.standby.clock.now();
+        let now = world.restored_topic.clock.now();
         let created = thalweg_backup::create(&client, store, &[stream()], now, &Progress::default()).await;
         let created = created.map(|created| created.backup);
         world.trace(format_args!("app: backup {created:?}"));
@@ -72,7 +72,7 @@ async fn restore_and_read(
     tables: &[Arc<Table>],
 ) -> anyhow::Result<()> {
     let world = actor.shared.world.clone();
-    let client = client_of(&world, APP, [world.standby.name.clone()], actor.number.into());
+    let client = client_of(&world, APP, [world.restored_topic.name.clone()], actor.number.into());
     // The second cluster starts when the faults have ended.
     while client.streams().exists(&stream()).await.is_err() {
         sleep(POLL).await;
@@ -83,7 +83,7 @@ async fn restore_and_read(
         name: stream(),
         retention_hours: None,
         skip_damaged: false,
-        now: world.standby.clock.now(),
+        now: world.restored_topic.clock.now(),
     };
     thalweg_backup::restore(&client, store, restore, &Progress::default()).await?;
     // After the marker, compaction could remove the last tombstones, which show the checker where the backup ends.
@@ -98,7 +98,10 @@ async fn restore_and_read(
         }
         read(actor, table, saved).await;
     }
-    while !world.standby.view().is_some_and(|view| has_only_open_shards(&view.image.borrow().catalog)) {
+    if world.time.has_leapt() {
+        return Ok(());
+    }
+    while !world.restored_topic.view().is_some_and(|view| has_only_open_shards(&view.image.borrow().catalog)) {
         sleep(POLL).await;
     }
     for table in tables {
