@@ -70,7 +70,9 @@ TIMED = {
         "groups::no_record_comes_again_when_all_nodes_are_restarted",
         # These measure CPU time and latency.
         "many_shards::",
-        "small_memory::jobs::",
+        "failover::killed_leaders_cost_",
+        "small_memory::jobs::hanging_destinations_delay_",
+        "table_load::",
     ),
 }
 # Each test of these long programs is a job, with its own process. Tests that share a cluster or a lock through a static
@@ -126,7 +128,7 @@ NODE = Suite(
 )
 SIMULATION = Suite(
     "simulation",
-    "whole clusters under faults: each seed that once failed, and fixed seeds of every kind",
+    "whole clusters under faults: each plan that once failed, and fixed seeds",
     commands=(make("simulate-known"),),
     build=Build.OPTIMISED,
     reads_sources=False,
@@ -135,7 +137,7 @@ SIMULATION = Suite(
 # require it on every machine.
 SHORT_SEEDS = Suite(
     "short-seeds",
-    "the simulation in the debug build, with one short seed for each kind of workload",
+    "the simulation in the debug build, with a few short seeds that use every feature",
     commands=(make("simulate-short"),),
     build=Build.DEBUG,
     packages=("thalweg-simulation",),
@@ -183,7 +185,7 @@ SUITES = (
     Suite(
         "ageing",
         "three nodes through a year of expiry, daily scaling and short-lived producers",
-        tests={"system": ("ageing::a_year_",)},
+        tests={"system": ("ageing::a_year_", "ageing::daily_scaling_")},
         # Only the node of the system tests has a clock that a test can set.
         build=Build.DEBUG,
         reads_sources=False,
