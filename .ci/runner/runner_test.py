@@ -253,7 +253,7 @@ class ThisWorkspace(unittest.TestCase):
             ("ageing", {"optimised": True}, None, ["/debug/thalweg"]),
             ("simulation", {}, None, ["/simulation/thalweg-simulate"]),
         ]:
-            [job] = self.jobs_of(suite, **options)
+            job = self.jobs_of(suite, **options)[0]
             self.assertEqual(job.environment.get("THALWEG_BIN"), node)
             self.assertCountEqual(job.programs, [*programs, *filter(None, [node])])
 

@@ -144,7 +144,8 @@ async fn judge(mut actor: Actor) {
 pub(super) async fn judge_copy(world: &World, client: &Client, backup_began_ns: u64) {
     for stream in uncompacted_streams(world.plan.features) {
         let marks = readers::read_stream(client, &stream).await;
-        if let Err(broken) = world.kafka.of(world, stream.as_str()).judge_copy(&marks, backup_began_ns) {
+        let verdict = world.kafka.of(world, stream.as_str()).judge_copy(&marks, backup_began_ns);
+        if let Err(broken) = verdict {
             world.violated("kafka", format!("in the copy of `{stream}`, {broken}"));
         }
     }
