@@ -3,6 +3,7 @@
 
 mod coverage;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use sha2::{Digest, Sha256};
 use thalweg_catalog::LostObject;
 use thalweg_client::backup::{LOAD_BYTES_MAX, StoredBatch};
 use thalweg_memory::Reservation;
-use thalweg_types::UnixMillis;
+use thalweg_types::{BatchOffsets, Partition, UnixMillis};
 
 use super::{Listed, ShardKey, Table, TierStore, TieredObject};
 use crate::Memory;
@@ -107,7 +108,29 @@ impl TieredRead {
         self.batches.extend(lacking);
         self.batches.retain(|(stored, _)| stored.index < self.next.index);
         self.batches.sort_by_key(|(stored, _)| stored.index);
-        self.records = self.batches.iter().map(|(_, records)| *records as u64).sum();
+        self.records = self.batch_records();
+    }
+
+    fn batch_records(&self) -> u64 {
+        self.batches.iter().map(|(_, records)| *records as u64).sum()
+    }
+
+    /// Treats the batches whose offsets earlier batches have used as damaged, because a shard would ignore them. `ends` has
+    /// the offset after the last record of each partition so far.
+    fn remove_repeated_offsets(&mut self, ends: &mut BTreeMap<Partition, u64>) {
+        let records = self.batch_records();
+        self.batches.retain(|(stored, _)| {
+            let runs = || BatchOffsets::of(&stored.batch).unwrap_or_default().runs().filter(|run| run.records > 0);
+            let is_new = runs().all(|run| ends.get(&run.partition).is_none_or(|end| run.first >= *end));
+            if is_new {
+                ends.extend(runs().map(|run| (run.partition, run.end())));
+            }
+            is_new
+        });
+        if self.damage.is_none() && self.batch_records() < records {
+            self.records = records;
+            self.damage = Some("a replica of release 0.3.0 gave its records the offsets of earlier records".to_owned());
+        }
     }
 }
 
@@ -198,14 +221,15 @@ impl TieredPart {
     ) -> impl Stream<Item = Result<TieredRead, StoreError>> + Send + use<'a> {
         let start = Progress { index: from.max(self.first_index), records_before: self.records_before };
         let reader = (self.clone(), TierStore::new(store.clone(), &self.folder));
-        futures::stream::try_unfold((reader, start), move |(reader, at)| async move {
+        futures::stream::try_unfold((reader, start, BTreeMap::new()), move |(reader, at, mut ends)| async move {
             let at = reader.0.past_gaps(at);
             if at.index >= reader.0.next_index {
                 return Ok(None);
             }
-            let read = reader.0.read(&reader.1, memory, shard, at).await?;
+            let mut read = reader.0.read(&reader.1, memory, shard, at).await?;
+            read.remove_repeated_offsets(&mut ends);
             let next = read.next;
-            Ok(Some((read, (reader, next))))
+            Ok(Some((read, (reader, next, ends))))
         })
     }
 
@@ -304,15 +328,16 @@ fn batches(object: &TieredObject, content: Result<Bytes, String>) -> (Vec<(Store
 #[cfg(test)]
 mod tests {
     use futures::TryStreamExt;
-    use thalweg_types::{BatchBuilder, Record, ShardId, StreamId};
+    use thalweg_types::{BatchBuilder, Record, Run, ShardId, StreamId};
 
     use super::*;
     use crate::tiered::{BatchFacts, TieredWriter};
 
     const SHARD: ShardKey = (StreamId(1), ShardId(0));
 
-    /// The indexes that a restore reads. Each object is given as the index before it and the indexes of its batches.
-    async fn restored(stored: &[(u64, &[u64])]) -> Vec<u64> {
+    /// The indexes that a restore reads, and the number of records that it reports as damaged. Each object is given as the
+    /// index before it and the indexes of its batches. `offset_of` gives the record at an index its offset.
+    async fn restored(stored: &[(u64, &[u64])], offset_of: fn(u64) -> u64) -> (Vec<u64>, u64) {
         let store = Store::in_memory();
         let mut names = Vec::new();
         for (before, indexes) in stored {
@@ -320,7 +345,8 @@ mod tests {
             for index in indexes.iter().copied() {
                 let mut builder = BatchBuilder::with_capacity(0);
                 builder.push(&Record::new("key", "value")).unwrap();
-                let batch = builder.finish().unwrap().bytes().clone();
+                let run = Run { partition: 0, records: 1, first: offset_of(index), latest_ms: 0 };
+                let batch = builder.finish().unwrap().with_offsets(&[run], &[0]).unwrap();
                 writer.push(&StoredBatch { index, arrived: UnixMillis(index), batch }).unwrap();
             }
             let (object, content) = writer.finish();
@@ -330,15 +356,25 @@ mod tests {
         let part = TieredPart::between("c", 1, 0, names.iter().max().unwrap(), 0, &[]);
         let memory = Memory::of_command();
         let reads = part.read_from(&store, &memory, SHARD, 0);
-        let indexes = |read: TieredRead| Vec::from_iter(read.batches.iter().map(|(stored, _)| stored.index));
-        reads.map_ok(indexes).try_concat().await.unwrap()
+        let add = async |(mut indexes, damaged): (Vec<u64>, u64), read: TieredRead| {
+            indexes.extend(read.batches.iter().map(|(stored, _)| stored.index));
+            Ok((indexes, damaged + read.damage.as_ref().map_or(0, |_| read.records - read.batch_records())))
+        };
+        reads.try_fold((Vec::new(), 0), add).await.unwrap()
     }
 
     #[tokio::test]
     async fn an_object_that_lacks_batches_is_completed_from_those_that_overlap_it() {
         for incomplete in [&[6][..], &[1, 2, 6], &[2, 5], &[2], &[1, 2, 3, 4, 6]] {
-            let read = restored(&[(0, &[1, 2]), (2, &[3, 4]), (4, &[5, 6]), (0, incomplete)]).await;
-            assert_eq!(read, [1, 2, 3, 4, 5, 6], "next to an object with {incomplete:?}");
+            let read = restored(&[(0, &[1, 2]), (2, &[3, 4]), (4, &[5, 6]), (0, incomplete)], |index| index).await;
+            assert_eq!(read, (vec![1, 2, 3, 4, 5, 6], 0), "next to an object with {incomplete:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_record_that_repeats_the_offset_of_one_in_an_overlapping_object_is_reported() {
+        // The replica that lacked index 2 gave its offset to the record at index 3.
+        let offset_of = |index| if index < 3 { index } else { index - 1 };
+        assert_eq!(restored(&[(0, &[1, 2]), (0, &[1, 3, 4])], offset_of).await, (vec![1, 2, 4], 1));
     }
 }

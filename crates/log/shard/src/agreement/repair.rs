@@ -99,8 +99,9 @@ fn tiering_conflict(sides: &[Vec<NodeId>]) -> AgreementError {
         [0, 1].map(|side| sides.get(side).and_then(|nodes| nodes.first()).copied().unwrap_or_default());
     failed(format!(
         "node {ahead} has tiered a part of the log that node {behind} still has, and its objects may lack records. Let \
-         each of them lead with `thalweg admin transfer-leader`, and save what it serves with `thalweg tail`. Then \
-         reconcile with `--trust {ahead}`, and write again what is missing"
+         each of them lead with `thalweg admin transfer-leader`, and save what it serves with `thalweg tail`. If \
+         one refuses to lead, stop the nodes of the other side meanwhile. Then reconcile with `--trust {ahead}`, and \
+         write again what is missing"
     ))
 }
 
