@@ -20,24 +20,33 @@ use tokio::process::{Child, Command};
 
 use crate::output::tell;
 
-/// A process is stopped before its children are listed, so that it cannot start more.
+/// A process is stopped before its children are listed, so that it cannot start more. It is killed before its children,
+/// because it may have been continued: the kernel does that to a process group that has just lost its parent. A script
+/// would then see its child end, and run its next command.
 const GUARD_SCRIPT: &str = r#"trap '' HUP INT TERM
-end() {
+stop() {
     kill -s STOP "$1"
+    processes="$processes $1" groups="$groups -$1"
     for list in /proc/"$1"/task/*/children; do
         children=
         read -r children < "$list"
-        for child in $children; do end "$child"; done
+        for child in $children; do stop "$child"; done
     done
-    kill -s KILL -- "-$1" "$1"
+}
+end() {
+    processes= groups=
+    for process; do stop "$process"; done
+    kill -s KILL -- $processes $groups
 }
 read -r handler || exit
 read -r nothing
 end "$handler"
+orphans=
 for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do
     folder=${file%/environ}
-    end "${folder#/proc/}"
-done"#;
+    orphans="$orphans ${folder#/proc/}"
+done
+end $orphans"#;
 /// Shells and the JVM exit with these codes after SIGHUP, SIGINT, SIGKILL of a child, and SIGTERM.
 const SIGNAL_EXIT_CODES: [i32; 4] = [129, 130, 137, 143];
 
@@ -118,5 +127,28 @@ impl Drop for Guard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read};
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_script_that_is_continued_does_not_run_the_command_after_the_one_that_is_killed() {
+        let script = "sh -c 'echo ready; exec sleep 60'; echo survived";
+        let mut handler = Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+        let mut output = BufReader::new(handler.stdout.take().unwrap());
+        output.read_line(&mut String::new()).unwrap();
+        // Every process is continued at once, and has time to react to each call.
+        let slow_kill = r#"kill() { command kill "$@"; [ "$2" = STOP ] && command kill -s CONT "$3"; sleep 0.1; }"#;
+        let script = format!("exec <<END\n{}\nEND\n{slow_kill}\n{GUARD_SCRIPT}", handler.id());
+        Command::new("sh").args(["-c", &script, "sh", "THALWEG_HANDLER_NONE"]).output().unwrap();
+        let mut rest = String::new();
+        output.read_to_string(&mut rest).unwrap();
+        assert_eq!((handler.wait().unwrap().signal(), rest.as_str()), (Some(9), ""));
     }
 }
