@@ -33,11 +33,15 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let directory = Arc::new(ImageDirectory { image: parts.core.image() });
     let front = Front::default().service(partition_service(parts.core.host().clone(), directory));
     let Some(kafka) = &parts.kafka else { return front };
-    front
+    let front = front
         .metrics(None, CallMetrics::of_kafka(kafka.calls()))
         .task(kafka.clone().coordinate())
-        .task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image()))
-        .task(report_missing_topics(kafka.clone(), parts.core.controller().problems()))
+        .task(report_missing_topics(kafka.clone(), parts.core.controller().problems()));
+    // This task resolves names and opens real sockets, which a simulated node must not do.
+    match parts.http {
+        Some(_) => front.task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image())),
+        None => front,
+    }
 }
 
 fn commit_finder(client: Client) -> FindCommits {
