@@ -6,7 +6,8 @@
 //!
 //! Holds: a batch is refused as out of order only if a predecessor is certain to be missing. If the shards may have
 //! forgotten the producer, it goes on with any sequence, as in Kafka. An open shard knows only its own parts, so a batch is
-//! written without asking only if no closed shard can have a part of it.
+//! written without asking only if no closed shard can have a part of it. What a shard may have forgotten is judged by arrival
+//! times, so a trim can still cause a refusal if the clocks of the shards' leaders differ.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
