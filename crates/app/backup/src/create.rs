@@ -43,7 +43,7 @@ use crate::scheduled::probes::Watched;
 use crate::tiered::TieringProbe;
 use crate::used::Used;
 use crate::{
-    BackupError, Memory, Progress, Stale, TableInBackup, jobs, keys, layout, owners, set_aside, set_back, tables,
+    BackupError, Memory, Progress, Stale, TableInBackup, jobs, keys, layout, order, owners, set_aside, set_back, tables,
 };
 use stream_copy::Copied;
 
@@ -152,13 +152,16 @@ async fn create_from(
         owners::check_manual_backup(client, store).await?;
     }
     let begun = Instant::now();
+    // A long backup must not be ordered after those that begin later, and so have newer records.
+    let ids = manifest::ids(store).await?;
     let previous = match schedule {
         Some(schedule) => {
             schedule.probes.forget_finished();
-            Previous::take(schedule, store).await?
+            Previous::take(schedule, store, &ids).await?
         }
         None => None,
     };
+    let order = order::next(store, &ids, previous.as_ref(), now).await?;
     let outage = Outage::new(schedule.map(|schedule| schedule.probes.clone()));
     let findings = Findings::query(&outage.impatient(client), None).await;
     let mut run =
@@ -193,6 +196,7 @@ async fn create_from(
         contents().for_each(|content| keys::add_connections(&mut resources, &all, &content.definition));
     }
     let made = Made {
+        order_ms: Some(order.0),
         without_majority,
         all_streams: is_of_all && (schedule.is_some() || why_partial.is_none()),
         jobs: jobs().map(|job| job.group.name.clone()).collect(),
@@ -227,7 +231,7 @@ async fn create_from(
             Some(previous) => previous.listed.filter(|_| previous.backup.set_back_ms == backup.set_back_ms),
             None => Some(begun),
         };
-        schedule.replace_previous(Some(Previous { backup: backup.clone(), streams: kept, listed }));
+        schedule.replace_previous(Some(Previous { backup: backup.clone(), streams: kept, listed, follows: ids }));
     }
     Ok(Created {
         backup,

@@ -21,16 +21,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
-use thalweg_client::StreamName;
 use thalweg_types::{UnixMillis, trim_invisible};
 
 use crate::layout::{self, RecordObject};
 use crate::location::{Store, StoreError};
-use crate::manifest::{self, Backup};
 use crate::set_aside::{self, SINCE, SetAside};
 use crate::store::Found;
 use crate::used::Used;
-use crate::{BackupError, ManifestError, written};
+use crate::{BackupError, ManifestError, manifest, written};
 
 /// How long objects without a backup stay, and then again how long they stay set aside. Far more than a backup needs from
 /// its last look at them to its end, and less than a day, so that each nightly deletion continues the one before.
@@ -79,33 +77,6 @@ pub async fn delete(store: &Store, ids: &[String], free: Free, now: UnixMillis) 
     let delay = if free == Free::Now { Duration::ZERO } else { DELAY };
     let swept = sweep(store, delay, free, now).await?;
     Ok(Deleted { backups: ids.into_iter().map(str::to_owned).collect(), ..swept })
-}
-
-/// The backups that `--keep-last` deletes, oldest first: those with at least `keep` newer ones of the same cluster and the
-/// same streams. `of` limits them to those that are like this one.
-///
-/// Backups that were made without a majority or are partial lack records: they do not count, and stay. So do those of a
-/// schedule, which deletes them itself. A backup with replica warnings supersedes only others that have some.
-pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -> Vec<&'b Backup> {
-    let counts = |backup: &&Backup| {
-        backup.schedule_secs.is_none()
-            && !backup.without_majority
-            && !backup.is_partial()
-            && of.is_none_or(|of| is_alike(of, backup))
-    };
-    let by_age: Vec<&Backup> = backups.iter().filter(counts).collect();
-    let replaces = |newer: &Backup, older: &Backup| {
-        is_alike(newer, older) && (older.has_replica_warnings() || !newer.has_replica_warnings())
-    };
-    let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| replaces(newer, by_age[at])).count();
-    (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]).collect()
-}
-
-/// Whether two backups were made by the same command: of all streams, or of the same ones.
-fn is_alike(a: &Backup, b: &Backup) -> bool {
-    let names =
-        |backup: &Backup| backup.streams.iter().map(|stream| stream.name.clone()).collect::<BTreeSet<StreamName>>();
-    a.cluster == b.cluster && (a.all_streams && b.all_streams || names(a) == names(b))
 }
 
 /// Deletes what was set aside more than `delay` ago, and sets aside what no backup has used for `delay`.

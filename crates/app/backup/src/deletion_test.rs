@@ -8,7 +8,7 @@ use thalweg_types::{BatchBuilder, Record, ShardId, StreamId};
 use super::*;
 use crate::manifest::{Made, ShardContent, StreamContent, StreamInBackup};
 use crate::records::ObjectWriter;
-use crate::{Progress, verify};
+use crate::{Backup, Progress, prunable, superseded, verify};
 
 const CLUSTER: &str = "c1";
 
@@ -244,6 +244,32 @@ async fn nothing_is_removed_while_a_backup_cannot_be_read() {
     assert!(delete(&cluster.store, &["notes".to_owned()], Free::Later, now).await.is_err());
     delete(&cluster.store, &[new.id], Free::Later, now).await.unwrap();
     assert!(!cluster.store.has(&index).await.unwrap() && cluster.store.has(&notes).await.unwrap());
+}
+
+#[tokio::test]
+async fn damaged_backups_do_not_replace_the_last_good_one() {
+    for damage in ["backup", "stream", "missing", "truncated", "marked"] {
+        let mut cluster = Cluster::new();
+        let oldest = cluster.back_up(2..4).await;
+        let good = cluster.back_up(2..5).await;
+        let newer = [cluster.back_up(2..6).await, cluster.back_up(2..7).await];
+        let store = &cluster.store;
+        assert_eq!(prunable(store, 2, None).await.unwrap().ids, [oldest.id.clone(), good.id]);
+        for backup in &newer {
+            let content = manifest::read_stream(store, &backup.streams[0]).await.unwrap();
+            let records = content.record_objects().last().unwrap();
+            match damage {
+                "backup" => store.put(&layout::backup_object(&backup.id), Vec::new()).await.unwrap(),
+                "stream" => store.put(&backup.streams[0].object(), Vec::new()).await.unwrap(),
+                "missing" => store.delete(&records).await.unwrap(),
+                "truncated" => store.put(&records, Vec::new()).await.unwrap(),
+                _ => written::set_mark(store, &records, "a bit has flipped").await.unwrap(),
+            }
+        }
+        let pruned = prunable(store, 1, None).await.unwrap();
+        assert_eq!(pruned.ids, [oldest.id], "{damage}");
+        assert_eq!(pruned.damaged.len(), if damage == "backup" { 0 } else { 2 }, "{damage}");
+    }
 }
 
 #[test]

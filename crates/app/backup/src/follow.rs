@@ -5,6 +5,7 @@
 
 mod finder;
 mod positions;
+mod succession;
 mod writers;
 
 use std::collections::BTreeMap;

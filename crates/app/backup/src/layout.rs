@@ -143,7 +143,7 @@ pub(crate) fn deletion_folder(began: UnixMillis) -> Path {
 
 /// A time as names have it, such as `20270115T080000Z`.
 pub(crate) fn time(at: UnixMillis) -> String {
-    jiff::Timestamp::from_millisecond(at.0 as i64).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ").to_string()
+    jiff::Timestamp::from_millisecond(at.0 as i64).unwrap_or_default().strftime(TIME_FORMAT).to_string()
 }
 
 /// The folder of a stream's shards.
@@ -171,7 +171,7 @@ pub(crate) fn backup_id(object: &Path) -> Option<&str> {
     object.filename()?.strip_suffix(".json")
 }
 
-/// The part of a backup's id that says when the backup began, such as `20270115T080000Z`. `None` if it is no such id.
+/// The part of a backup's id that [orders](crate::order) it, such as `20270115T080000Z`. `None` if it is no such id.
 pub(crate) fn time_of_backup(id: &str) -> Option<&str> {
     let (time, hash) = id.split_once('-')?;
     let fits = |(byte, pattern): (u8, u8)| if pattern == b'0' { byte.is_ascii_digit() } else { byte == pattern };
@@ -179,6 +179,14 @@ pub(crate) fn time_of_backup(id: &str) -> Option<&str> {
     (is_time && hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(time)
 }
 
+/// The same as a time. `None` if the id has no valid date.
+pub(crate) fn second_of_backup(id: &str) -> Option<UnixMillis> {
+    let time = jiff::civil::DateTime::strptime(TIME_FORMAT, time_of_backup(id)?).ok()?;
+    let since_epoch = jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_millisecond();
+    since_epoch.try_into().ok().map(UnixMillis)
+}
+
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const BACKUP_TIME: &str = "00000000T000000Z";
 
 /// The object of a stream as one or more backups have it.

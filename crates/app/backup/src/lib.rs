@@ -23,6 +23,7 @@
 //! `compacted` has the rules that keep the copy of a compacted topic complete, and [`keys`] lists the encryption keys
 //! that a backup needs. [`consistency`] has the rule that relates positions to the records of other streams.
 //! `agreement` warns of replicas that disagree, and replaces the objects that were copied from them.
+//! `order` defines which backup is newer, and `pruning` chooses the backups that `--keep-last` deletes.
 
 mod agreement;
 mod choice;
@@ -38,10 +39,11 @@ pub mod location;
 pub mod manifest;
 mod memory;
 mod missing;
-mod newest_first;
+mod order;
 mod outage;
 pub mod owners;
 pub mod progress;
+mod pruning;
 mod records;
 pub mod remainder;
 pub mod restore;
@@ -61,11 +63,12 @@ mod written;
 
 pub use agreement::ReplicaWarning;
 pub use create::{Created, create, create_scheduled, create_without_majority};
-pub use deletion::{Deleted, Free, delete, superseded};
+pub use deletion::{Deleted, Free, delete};
 pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use memory::Memory;
 pub use progress::Progress;
+pub use pruning::{Prunable, prunable, superseded};
 pub use restore::{
     LeftOut, Restore, RestoreOptions, Restored, begun, partitions_without_gap, restore, restore_with_jobs,
     restore_with_options,

@@ -56,8 +56,11 @@ pub struct Backup {
     pub format: u32,
     /// The id of the backup.
     pub id: String,
-    /// When it began, in milliseconds since the epoch.
+    /// When it began by the clock of its writer, in milliseconds since the epoch.
     pub created_ms: u64,
+    /// The time that [orders](crate::order) it, which is not before `created_ms`. Earlier versions have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order_ms: Option<u64>,
     /// The cluster.
     pub cluster: String,
     /// Whether no majority had to confirm the records: the backup has what the nodes had that answered, and may lack
@@ -150,6 +153,8 @@ fn is_zero(number: &u64) -> bool {
 /// How a backup was made, and what it has beside streams and tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Made {
+    /// See [`Backup::order_ms`].
+    pub order_ms: Option<u64>,
     /// See [`Backup::without_majority`].
     pub without_majority: bool,
     /// See [`Backup::all_streams`].
@@ -379,11 +384,11 @@ pub async fn list(store: &Store) -> Result<Listed, BackupError> {
             Err(error) => return Err(error),
         }
     }
-    listed.backups.sort_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
+    listed.backups.sort_by(|a, b| (a.order(), &a.id).cmp(&(b.order(), &b.id)));
     Ok(listed)
 }
 
-/// The ids of the backups at a location, readable or not. Their order is that of their times.
+/// The ids of the backups at a location, readable or not. They sort in [order](crate::order), to the second.
 pub(crate) async fn ids(store: &Store) -> Result<BTreeSet<String>, BackupError> {
     let found = store.list(&layout::backups_folder()).await?;
     let ids = found.iter().filter_map(|found| layout::backup_id(&found.name));
@@ -425,9 +430,11 @@ pub async fn write_backup(
     streams: Vec<StreamInBackup>,
     tables: Vec<TableInBackup>,
 ) -> Result<Backup, BackupError> {
-    let (_, sha256) = encode(&(created, &streams));
-    let id = format!("{}-{}", layout::time(created), &sha256[..8]);
+    let order = made.order_ms.map_or(created, UnixMillis);
+    let (_, sha256) = encode(&(order, &streams));
+    let id = format!("{}-{}", layout::time(order), &sha256[..8]);
     let Made {
+        order_ms,
         without_majority,
         all_streams,
         jobs,
@@ -453,6 +460,7 @@ pub async fn write_backup(
         format,
         id,
         created_ms: created.0,
+        order_ms,
         cluster,
         without_majority,
         all_streams,

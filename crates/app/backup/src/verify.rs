@@ -1,7 +1,7 @@
 //! Reads a whole backup, and names what is missing or damaged. Marks such record objects, so that the next backup writes
 //! them again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -13,7 +13,7 @@ use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent};
 use crate::scheduled::previous::request_recheck;
 use crate::store::content_or_damage;
-use crate::tiered::TieredRead;
+use crate::tiered::{Coverage, TieredRead};
 use crate::{BackupError, ManifestError, Memory, Progress, StoreError, records, set_aside, tables, written};
 
 /// Record objects that are read at the same time.
@@ -91,6 +91,47 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
         request_recheck(store, &backup.cluster).await.unwrap_or_else(|error| verified.note_unmarked(&error));
     }
     Ok(verified)
+}
+
+/// Whether descriptions, listings or the marks of [`verify`] show that a backup is damaged. Reads no records.
+pub(crate) async fn shows_damage(store: &Store, backup: &Backup) -> Result<bool, BackupError> {
+    let check = async {
+        for stream in &backup.streams {
+            if lacks_objects(store, &manifest::read_stream(store, stream).await?).await? {
+                return Ok(true);
+            }
+        }
+        Ok::<_, BackupError>(!damaged_tables(store, backup).await?.is_empty())
+    };
+    match check.await {
+        Err(BackupError::Manifest(_)) => Ok(true),
+        Err(BackupError::Store(error)) if error.is_archived() => Ok(true),
+        checked => checked,
+    }
+}
+
+/// Whether an object with records of the stream is missing, truncated, archived or marked as damaged.
+async fn lacks_objects(store: &Store, content: &StreamContent) -> Result<bool, StoreError> {
+    let needed = BTreeSet::from_iter(content.record_objects());
+    let mut whole = 0;
+    let mut listing = store.found(&layout::stream_folder(&content.cluster, content.stream_id));
+    while let Some(found) = listing.try_next().await? {
+        if written::marked_object(&found.name).is_some_and(|marked| needed.contains(&marked)) {
+            return Ok(true);
+        }
+        let object = found.name.filename().and_then(|name| name.parse::<RecordObject>().ok());
+        let is_whole = !found.is_archived && object.is_some_and(|object| object.bytes == found.bytes);
+        whole += usize::from(is_whole && needed.contains(&found.name));
+    }
+    let mut tiered = BTreeMap::new();
+    for shard in &content.shards {
+        let Some(part) = &shard.tiered else { continue };
+        let indexes = part.first_index..part.next_index;
+        let lost = &content.definition.lost_objects;
+        tiered.insert(shard.shard, Coverage::new(&part.folder, (content.stream_id, shard.shard), indexes, lost));
+    }
+    let tiered = Coverage::of_stream(store, content.stream_id, tiered).await?;
+    Ok(whole < needed.len() || tiered.values().any(|coverage| coverage.first_hole().is_some()))
 }
 
 /// Checks that each shard of a compacted topic has its whole base among the intact batches that were `found`.

@@ -169,7 +169,7 @@ impl Follower<'_> {
         let is_in_place =
             |source| catalog.followed_stream(source).is_some() && catalog.stranded_shards(source).next().is_none();
         let is_whole = standby.is_complete() && catalog.standby_streams().all(|(source, _)| is_in_place(source));
-        let is_loaded = standby.loaded.as_ref().is_some_and(|loaded| loaded.created_at.0 >= backup.created_ms);
+        let is_loaded = standby.loaded.as_ref().is_some_and(|loaded| !backup.is_newer_than(loaded));
         if is_whole && is_loaded {
             return Ok(());
         }
@@ -181,12 +181,19 @@ impl Follower<'_> {
                 follow`";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
-        if backup.created_ms < standby.begun.0 {
-            let text = format!("the backup that was being loaded has disappeared; the newest is now {}", backup.id);
+        let Some(time) = backup.load_time(standby.loaded.as_ref(), standby.begun, self.site.node.clock.now()) else {
+            let id = &backup.id;
+            let text = match backup.order().0 > backup.created_ms {
+                true => format!(
+                    "backup {id} is dated before one that the standby has loaded, because the source's clock has gone \
+                     back. Correct the clock, or wait until it has caught up"
+                ),
+                false => format!("the backup that was being loaded has disappeared; the newest is now {id}"),
+            };
             return Err(Failure::new(TroubleCause::NoBackup, text));
-        }
+        };
         self.check_writer(store, backup, &standby).await?;
-        self.load(store, backup).await
+        self.load(store, backup, time).await
     }
 
     /// Refuses a backup that a second cluster has written under the id of the source.

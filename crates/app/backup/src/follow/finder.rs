@@ -10,18 +10,24 @@ use thalweg_types::UnixMillis;
 
 use crate::location::Store;
 use crate::manifest::{self, Backup};
-use crate::newest_first::newest_first;
+use crate::order::newest_first;
 use crate::{BackupError, ManifestError, layout};
 
 /// How far the clock of the source may be ahead. A standby loads no older backup after a newer one, so a backup from a
 /// clock that is far ahead would stop it.
 const AHEAD_MS_MAX: u64 = 5 * 60_000;
 
+pub(super) fn is_plausible(time: UnixMillis, now: UnixMillis) -> bool {
+    time.0 <= now.0.saturating_add(AHEAD_MS_MAX)
+}
+
 /// Watches the backups at one location.
 #[derive(Debug, Default)]
 pub struct Finder {
     /// Backups that cannot be loaded, with their cluster if it is another one.
     passed_over: BTreeMap<String, Option<String>>,
+    /// Backups from a clock that is far ahead, with their creation times. An id does not show that time.
+    ahead: BTreeMap<String, UnixMillis>,
     found: Option<Arc<Backup>>,
 }
 
@@ -47,10 +53,9 @@ impl Finder {
     pub async fn newest(&mut self, store: &Store, cluster: &str, now: UnixMillis) -> Result<Newest, BackupError> {
         let ids = manifest::ids(store).await?;
         self.passed_over.retain(|id, _| ids.contains(id));
-        let latest = layout::time(UnixMillis(now.0.saturating_add(AHEAD_MS_MAX)));
+        self.ahead.retain(|id, created| ids.contains(id) && !is_plausible(*created, now));
         let mut newest = Newest::default();
-        let is_candidate =
-            |id: &String| layout::time_of_backup(id) <= Some(latest.as_str()) && !self.passed_over.contains_key(id);
+        let is_candidate = |id: &String| !self.ahead.contains_key(id) && !self.passed_over.contains_key(id);
         let ids = Vec::from_iter(ids.into_iter().filter(is_candidate));
         let known = &self.found.clone();
         let read = |id: String| async move {
@@ -64,6 +69,9 @@ impl Finder {
             && let Some(read) = backups.next().await
         {
             match read {
+                Ok(backup) if !is_plausible(UnixMillis(backup.created_ms), now) => {
+                    self.ahead.insert(backup.id.clone(), UnixMillis(backup.created_ms));
+                }
                 Ok(backup) if is_loadable(&backup) && backup.cluster == cluster => newest.backup = Some(backup),
                 Ok(backup) => {
                     self.passed_over.insert(backup.id.clone(), is_loadable(&backup).then(|| backup.cluster.clone()));
@@ -85,9 +93,20 @@ impl Finder {
 mod tests {
     use super::*;
     use crate::manifest::Made;
+    use crate::order::order_test::back_up;
 
     async fn write(store: &Store, ms: u64, cluster: &str, made: Made) {
         manifest::write_backup(store, UnixMillis(ms), cluster.to_owned(), made, Vec::new(), Vec::new()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_backup_from_a_clock_that_was_ahead_does_not_become_the_newest_when_its_time_comes() {
+        let (store, mut finder) = (Store::in_memory(), Finder::default());
+        back_up(&store, 9_000_000, Some(30)).await;
+        let last = back_up(&store, 1_000, Some(30)).await;
+        for now in [1_000, 9_000_000].map(UnixMillis) {
+            assert_eq!(finder.newest(&store, "a", now).await.unwrap().backup.as_deref(), Some(&last));
+        }
     }
 
     #[tokio::test]

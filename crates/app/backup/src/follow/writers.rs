@@ -45,7 +45,7 @@ fn writers_of(backups: &[Backup], signs: &Signs, now: UnixMillis) -> Vec<Writer>
         by_cluster.entry(&backup.cluster).or_default().push(backup);
     }
     let writer = |(cluster, mut backups): (&str, Vec<&Backup>)| {
-        backups.sort_by_key(|backup| backup.created_ms);
+        backups.sort_by_key(|backup| backup.order());
         let scheduled = backups.iter().rfind(|backup| backup.schedule_secs.is_some()).copied();
         let is_writing = signs.successor_of(cluster).is_none() && last_active(cluster, scheduled, signs, now).is_some();
         Writer { cluster: cluster.to_owned(), last_backup: backups.last().map(|last| last.id.clone()), is_writing }

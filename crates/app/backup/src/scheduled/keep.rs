@@ -2,6 +2,7 @@
 //!
 //! Holds: the newest complete backups stay, however old they are. A partial backup never takes the place of a complete one.
 //! Partial backups are thinned out like complete ones, because they are the only current copies of the intact streams.
+//! Likewise, a damaged backup never replaces an undamaged one. A jump of the clock adds at most one period to the ages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,36 +19,82 @@ const RECENT_MAX: usize = 120;
 const HOURLY_MS: u64 = 2 * DAY_MS;
 
 /// A scheduled backup.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Made {
-    pub(super) created: UnixMillis,
     pub(super) id: String,
+    pub(super) created: UnixMillis,
+    /// See [`crate::Backup::order_ms`].
+    pub(super) order: Option<UnixMillis>,
+    /// The interval of the schedule.
+    pub(super) every_ms: u64,
     /// Also set if it has replica warnings.
     pub(super) is_partial: bool,
+    pub(super) is_damaged: bool,
 }
 
-/// The ids of the backups to delete, oldest first. Those after `now` are from a wrong clock, and count when their time comes.
-pub(super) fn expired(mut backups: Vec<Made>, keep: Duration, now: UnixMillis) -> Vec<String> {
-    backups.retain(|backup| backup.created <= now);
-    backups.sort();
-    let complete = Vec::from_iter(backups.iter().filter(|backup| !backup.is_partial));
-    let mut kept_ids = kept(&complete, keep, now);
-    kept_ids.extend(kept(&Vec::from_iter(&backups), keep, now));
+impl Made {
+    pub(super) fn is_good(&self) -> bool {
+        !self.is_partial && !self.is_damaged
+    }
+}
+
+/// A backup with its age.
+struct Aged<'b> {
+    made: &'b Made,
+    age_ms: u64,
+}
+
+/// The backups to which the rules apply, oldest first. If an earlier version has dated a backup after `now`, its place in
+/// the order is unknown, so it counts only when its time comes.
+pub(super) fn in_order(mut backups: Vec<Made>, now: UnixMillis) -> Vec<Made> {
+    backups.retain(|backup| backup.order.is_some() || backup.created <= now);
+    backups.sort_by_key(|backup| backup.order.unwrap_or(backup.created));
+    backups
+}
+
+/// The ids of the backups to delete, oldest first. The backups are [`in_order`].
+pub(super) fn expired(backups: &[Made], keep: Duration, now: UnixMillis) -> Vec<String> {
+    let aged = with_ages(backups, now);
+    let classes: [fn(&Made) -> bool; 3] = [|_| true, |made| !made.is_partial, Made::is_good];
+    let mut kept_ids = BTreeSet::new();
+    for is_member in classes {
+        kept_ids.extend(kept(&Vec::from_iter(aged.iter().filter(|backup| is_member(backup.made))), keep));
+    }
     backups.iter().filter(|backup| !kept_ids.contains(&backup.id)).map(|backup| backup.id.clone()).collect()
 }
 
-/// The ids of those among `backups` that stay. They are sorted by time.
-fn kept<'b>(backups: &[&'b Made], keep: Duration, now: UnixMillis) -> BTreeSet<&'b String> {
+/// An age is the sum of the gaps between the later backups. A gap that is longer than thinning explains is an outage or a
+/// jump of the clock, and its excess does not count. Otherwise a single jump would expire the whole history.
+fn with_ages(backups: &[Made], now: UnixMillis) -> Vec<Aged<'_>> {
+    let mut aged = Vec::<Aged<'_>>::new();
+    for made in backups.iter().rev() {
+        let newer = aged.last();
+        let newer_age_ms = newer.map_or(0, |newer| newer.age_ms);
+        let slack_ms = 2 * newer.map_or(0, |newer| newer.made.every_ms).max(made.every_ms);
+        let gap_ms_max = period_ms(newer_age_ms + HOUR_MS + slack_ms) + slack_ms;
+        let gap_ms = newer.map_or(now, |newer| newer.made.created).0.saturating_sub(made.created.0);
+        aged.push(Aged { made, age_ms: newer_age_ms + gap_ms.min(gap_ms_max) });
+    }
+    aged.reverse();
+    aged
+}
+
+/// The period of which the first backup is kept at this age.
+fn period_ms(age_ms: u64) -> u64 {
+    if age_ms <= HOURLY_MS { HOUR_MS } else { DAY_MS }
+}
+
+/// The ids of those among `backups` that stay.
+fn kept<'b>(backups: &[&Aged<'b>], keep: Duration) -> BTreeSet<&'b String> {
     let mut before: Option<UnixMillis> = None;
     let mut kept = BTreeSet::new();
     for (backup, newer) in backups.iter().zip((0..backups.len()).rev()) {
-        let age_ms = now.0 - backup.created.0;
-        let period_ms = if age_ms <= HOURLY_MS { HOUR_MS } else { DAY_MS };
-        let is_first =
-            before.replace(backup.created).is_none_or(|before| before.0 / period_ms < backup.created.0 / period_ms);
+        let Aged { made, age_ms } = **backup;
+        let period = |time: UnixMillis| time.0 / period_ms(age_ms);
+        let is_first = before.replace(made.created).is_none_or(|before| period(before) != period(made.created));
         let is_recent = newer < RECENT_MAX && age_ms <= HOUR_MS;
         if newer < NEWEST || u128::from(age_ms) <= keep.as_millis() && (is_recent || is_first) {
-            kept.insert(&backup.id);
+            kept.insert(&made.id);
         }
     }
     kept
@@ -58,7 +105,12 @@ mod tests {
     use super::*;
 
     fn made(secs: u64, is_partial: bool) -> Made {
-        Made { created: UnixMillis(secs * 1000), id: secs.to_string(), is_partial }
+        let created = UnixMillis(secs * 1000);
+        Made { id: secs.to_string(), created, order: Some(created), every_ms: 30_000, is_partial, is_damaged: false }
+    }
+
+    fn expired(backups: Vec<Made>, keep: Duration, now: UnixMillis) -> Vec<String> {
+        super::expired(&in_order(backups, now), keep, now)
     }
 
     /// The times of the backups that are left of a schedule that has run for so long.
@@ -100,8 +152,25 @@ mod tests {
     }
 
     #[test]
-    fn backups_from_a_clock_that_was_ahead_displace_none() {
-        let backups = [1, 2, 3, 900_001, 900_002, 900_003].map(|secs| made(secs, false));
+    fn a_clock_that_jumps_ahead_by_a_year_costs_one_hour_of_history() {
+        let year_secs = 365 * 86_400;
+        let times = (0..24).map(|hour| hour * 3600).chain([year_secs, year_secs + 30, year_secs + 60]);
+        let backups = times.map(|secs| made(secs, false)).collect();
+        assert_eq!(expired(backups, Duration::from_millis(DAY_MS), UnixMillis((year_secs + 60) * 1000)), ["0"]);
+    }
+
+    #[test]
+    fn backups_from_a_clock_that_was_ahead_expire_like_others() {
+        let ahead = made(900_000, false);
+        let later =
+            (1..=4).map(|hour| Made { order: Some(UnixMillis(900_000_000 + hour)), ..made(hour * 3600, false) });
+        let backups = later.chain([ahead]).collect();
+        assert_eq!(expired(backups, Duration::from_secs(7_200), UnixMillis(4 * HOUR_MS)), ["900000", "3600"]);
+    }
+
+    #[test]
+    fn backups_of_an_earlier_version_from_a_clock_that_was_ahead_displace_none() {
+        let backups = [1, 2, 3, 900_001, 900_002, 900_003].map(|secs| Made { order: None, ..made(secs, false) });
         assert!(expired(backups.into(), Duration::from_secs(1), UnixMillis(3_000)).is_empty());
     }
 }

@@ -19,6 +19,7 @@ use super::keep::{self, Made};
 use crate::layout::{self, ObjectKind, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, StreamInBackup};
+use crate::verify::shows_damage;
 use crate::{BackupError, ManifestError, deletion};
 
 /// Objects of streams that are read at the same time.
@@ -74,7 +75,7 @@ impl Ledger {
                 counted => counted?,
             }
         }
-        let expired = keep::expired(self.backups.values().flatten().cloned().collect(), keep, now);
+        let expired = self.expired(store, &new, keep, now, deadline).await?;
         for (steps, id) in expired.iter().enumerate() {
             if is_late(steps) {
                 break;
@@ -84,16 +85,53 @@ impl Ledger {
         unreadable.map_or(Ok(()), Err)
     }
 
+    /// The backups to delete. Before a good one is among them, the newest good one is checked, unless the schedule has
+    /// just made it. `new` are the backups that this call has read.
+    async fn expired(
+        &mut self,
+        store: &Store,
+        new: &[String],
+        keep: Duration,
+        now: UnixMillis,
+        deadline: Instant,
+    ) -> Result<Vec<String>, BackupError> {
+        let mut checks = 0;
+        loop {
+            let backups = keep::in_order(self.backups.values().flatten().cloned().collect(), now);
+            let mut expired = keep::expired(&backups, keep, now);
+            let is_good = |id: &String| backups.iter().any(|made| made.id == *id && made.is_good());
+            let newest_good = backups.iter().rfind(|made| made.is_good());
+            let Some(good) = newest_good.filter(|_| expired.iter().any(is_good)) else { return Ok(expired) };
+            if checks >= STEPS_MIN && Instant::now() >= deadline {
+                expired.retain(|id| !is_good(id));
+                return Ok(expired);
+            }
+            let is_fresh = backups.last() == Some(good) && new.contains(&good.id);
+            if is_fresh || !is_damaged(store, &good.id).await? {
+                return Ok(expired);
+            }
+            self.backups.insert(good.id.clone(), Some(Made { is_damaged: true, ..good.clone() }));
+            checks += 1;
+        }
+    }
+
     async fn count(&mut self, store: &Store, id: &str) -> Result<(), BackupError> {
         let backup = manifest::read_backup(store, id).await?;
-        if backup.schedule_secs.is_none() || backup.cluster != self.cluster {
+        let Some(every_secs) = backup.schedule_secs.filter(|_| backup.cluster == self.cluster) else {
             self.backups.insert(id.to_owned(), None);
             return Ok(());
-        }
-        let is_partial = backup.is_partial() || backup.has_replica_warnings();
-        let made = Made { created: UnixMillis(backup.created_ms), id: id.to_owned(), is_partial };
+        };
+        let recent = recent_objects(store, self.streams_used(&backup, 0)).await;
+        let made = Made {
+            id: id.to_owned(),
+            created: UnixMillis(backup.created_ms),
+            order: backup.order_ms.map(UnixMillis),
+            every_ms: u64::from(every_secs) * 1000,
+            is_partial: backup.is_partial() || backup.has_replica_warnings(),
+            is_damaged: recent.is_err(),
+        };
         self.backups.insert(id.to_owned(), Some(made));
-        let recent = recent_objects(store, self.streams_used(&backup, 0)).await?;
+        let recent = recent?;
         for object in described_by(&backup).iter().chain(&recent) {
             *self.uses.entry(key(object)).or_default() += 1;
         }
@@ -139,6 +177,13 @@ impl Ledger {
         let Some(uses) = self.uses.get_mut(&key) else { return false };
         *uses -= 1;
         *uses == 0 && self.uses.remove(&key).is_some()
+    }
+}
+
+async fn is_damaged(store: &Store, id: &str) -> Result<bool, BackupError> {
+    match manifest::read_backup(store, id).await {
+        Err(BackupError::Manifest(_)) => Ok(true),
+        read => shows_damage(store, &read?).await,
     }
 }
 

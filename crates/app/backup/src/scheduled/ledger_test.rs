@@ -128,3 +128,37 @@ async fn backups_with_replica_warnings_do_not_displace_the_last_one_without() {
     tidy(&mut Ledger::new("a".to_owned()), &store, 19).await.unwrap();
     assert_eq!(whole_backups(&store).await, [10, 17, 18, 19]);
 }
+
+/// The seconds of the backups, whole or not.
+async fn seconds(store: &Store) -> Vec<u64> {
+    manifest::list(store).await.unwrap().backups.iter().map(|backup| backup.created_ms / 1000).collect()
+}
+
+#[tokio::test]
+async fn backups_with_unreadable_streams_do_not_displace_the_last_good_one() {
+    let store = Store::in_memory();
+    for second in 10..15 {
+        back_up(&store, "a", second, Some(1)).await;
+    }
+    for backup in &manifest::list(&store).await.unwrap().backups[1..] {
+        store.put(&backup.streams[0].object(), Vec::new()).await.unwrap();
+    }
+    tidy(&mut Ledger::new("a".to_owned()), &store, 14).await.unwrap_err();
+    assert_eq!(seconds(&store).await, [10, 12, 13, 14]);
+}
+
+#[tokio::test]
+async fn backups_that_were_damaged_after_they_were_counted_do_not_displace_the_last_good_one() {
+    let (store, mut ledger) = (Store::in_memory(), Ledger::new("a".to_owned()));
+    for second in 10..14 {
+        back_up(&store, "a", second, Some(1)).await;
+    }
+    ledger.tidy(&store, Duration::from_secs(60), UnixMillis(13_000), Instant::now()).await.unwrap();
+    for backup in &manifest::list(&store).await.unwrap().backups[1..] {
+        let content = manifest::read_stream(&store, &backup.streams[0]).await.unwrap();
+        store.delete(&content.record_objects().last().unwrap()).await.unwrap();
+    }
+    back_up_with(&store, "a", 20, Some(1), Some(ReplicaWarning::Disagreement)).await;
+    tidy(&mut ledger, &store, 20).await.unwrap();
+    assert_eq!(seconds(&store).await, [10, 11, 12, 13, 20]);
+}

@@ -9,7 +9,7 @@
 //! Holds: a backup is trusted only if this process has written it, it still exists, and the storage was listed within
 //! [`recheck_interval`]. No deletion removes an object that an existing backup names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,8 +22,8 @@ use super::Schedule;
 use crate::location::{Store, StoreError};
 use crate::manifest::patch::Base;
 use crate::manifest::{self, Backup, StreamContent};
-use crate::newest_first::newest_first;
-use crate::{BackupError, Stale, layout};
+use crate::order::newest_first;
+use crate::{BackupError, Stale};
 
 /// The storage is listed again after this many backups, and after [`RECHECK_MAX`] at the latest.
 const RECHECK_BACKUPS: u32 = 120;
@@ -39,6 +39,8 @@ pub(crate) struct Previous {
     pub(crate) streams: BTreeMap<StreamId, PreviousStream>,
     /// When the storage was last listed. `None` if the backup is not trusted.
     pub(crate) listed: Option<Instant>,
+    /// The ids of backups that are known to be ordered before it.
+    pub(crate) follows: BTreeSet<String>,
 }
 
 /// One stream of it.
@@ -70,8 +72,12 @@ pub(crate) async fn request_recheck(store: &Store, cluster: &str) -> Result<(), 
 
 impl Previous {
     /// Takes the last backup out of the schedule, or reads it from the storage. If the new backup fails, it puts nothing
-    /// back, so the backup after it lists the storage and reuses what was copied.
-    pub(crate) async fn take(schedule: &Schedule, store: &Store) -> Result<Option<Previous>, BackupError> {
+    /// back, so the backup after it lists the storage and reuses what was copied. `ids` are those at the location.
+    pub(crate) async fn take(
+        schedule: &Schedule,
+        store: &Store,
+        ids: &BTreeSet<String>,
+    ) -> Result<Option<Previous>, BackupError> {
         let request = recheck_request(&schedule.cluster);
         let known = schedule.replace_previous(None);
         let is_requested = store.has(&request).await?;
@@ -79,12 +85,12 @@ impl Previous {
             store.delete(&request).await?;
         }
         if let Some(mut known) = known
-            && store.has(&layout::backup_object(&known.backup.id)).await?
+            && ids.contains(&known.backup.id)
         {
             known.listed.take_if(|listed| is_requested || listed.elapsed() >= recheck_interval(schedule.every_secs));
             return Ok(Some(known));
         }
-        let Some(backup) = newest(store, &schedule.cluster).await? else { return Ok(None) };
+        let Some(backup) = newest(store, ids, &schedule.cluster).await? else { return Ok(None) };
         let reads =
             backup.streams.iter().map(|stream| async move { (stream, manifest::read_stream(store, stream).await) });
         let mut reads = futures::stream::iter(Vec::from_iter(reads)).buffered(READS_MAX);
@@ -99,7 +105,7 @@ impl Previous {
             streams.insert(stream.stream_id, PreviousStream { content, sha256: stream.sha256.clone(), base: None });
         }
         drop(reads);
-        Ok(Some(Previous { backup, streams, listed: None }))
+        Ok(Some(Previous { backup, streams, listed: None, follows: BTreeSet::new() }))
     }
 
     /// Whether its objects are known to exist and to belong to the logs of this cluster.
@@ -110,9 +116,9 @@ impl Previous {
 
 /// The newest backup of a cluster that lists everything. If it is a manual one, it gets the lease tables of the newest
 /// scheduled one: the schedule deletes the table objects that its backups name, so it must not name those of a manual backup.
-async fn newest(store: &Store, cluster: &str) -> Result<Option<Backup>, BackupError> {
+async fn newest(store: &Store, ids: &BTreeSet<String>, cluster: &str) -> Result<Option<Backup>, BackupError> {
     let mut manual: Option<Backup> = None;
-    let ids = Vec::from_iter(manifest::ids(store).await?);
+    let ids = Vec::from_iter(ids.iter().cloned());
     let mut backups = newest_first(&ids, |id| async move { manifest::read_backup(store, &id).await }).boxed();
     while let Some(read) = backups.next().await {
         let backup = match read {
@@ -147,6 +153,10 @@ mod tests {
     use crate::TableInBackup;
     use crate::manifest::Made;
 
+    async fn newest_of_a(store: &Store) -> Backup {
+        newest(store, &manifest::ids(store).await.unwrap(), "a").await.unwrap().unwrap()
+    }
+
     #[tokio::test]
     async fn a_schedule_builds_on_the_newest_backup_of_a_second() {
         let store = Store::in_memory();
@@ -155,7 +165,7 @@ mod tests {
             manifest::write_backup(&store, UnixMillis(created_ms), "a".to_owned(), made, Vec::new(), Vec::new())
                 .await
                 .unwrap();
-            assert_eq!(newest(&store, "a").await.unwrap().unwrap().created_ms, created_ms);
+            assert_eq!(newest_of_a(&store).await.created_ms, created_ms);
         }
     }
 
@@ -170,7 +180,7 @@ mod tests {
             manifest::write_backup(&store, UnixMillis(second * 1000), cluster.to_owned(), made, Vec::new(), tables)
                 .await
                 .unwrap();
-            let found = newest(&store, "a").await.unwrap().unwrap();
+            let found = newest_of_a(&store).await;
             seen.push((found.created_ms / 1000, found.tables.first().map(|table| table.items)));
         }
         assert_eq!(seen, [(1, None), (2, Some(2)), (3, Some(2)), (3, Some(2))]);

@@ -53,8 +53,8 @@ impl LoadedStreams {
 }
 
 impl Follower<'_> {
-    pub(super) async fn load(&mut self, store: &Store, backup: &Backup) -> Result<(), Failure> {
-        let created_at = UnixMillis(backup.created_ms);
+    /// `created_at` is the backup's [`Backup::load_time`].
+    pub(super) async fn load(&mut self, store: &Store, backup: &Backup, created_at: UnixMillis) -> Result<(), Failure> {
         self.site.change_standby(StandbyChange::Begin { cluster: backup.cluster.clone(), backup: created_at }).await?;
         let catalog = self.site.catalog();
         let is_recorded = thalweg_ownership::is_recorded(&catalog);
@@ -69,7 +69,7 @@ impl Follower<'_> {
         for source in gone {
             self.site.change_standby(StandbyChange::Forget { backup: created_at, source }).await?;
         }
-        let LoadedStreams { moves, failed } = self.load_streams(store, backup).await?;
+        let LoadedStreams { moves, failed } = self.load_streams(store, backup, created_at).await?;
         let stale = self.stale_streams(backup, &failed)?;
         if is_recorded && stale != self.standby()?.stale {
             self.site.change_standby(StandbyChange::NoteStale { backup: created_at, stale: stale.clone() }).await?;
@@ -113,10 +113,14 @@ impl Follower<'_> {
     }
 
     /// Fails as a whole only if the storage does.
-    async fn load_streams(&mut self, store: &Store, backup: &Backup) -> Result<LoadedStreams, Failure> {
-        let created_at = UnixMillis(backup.created_ms);
+    async fn load_streams(
+        &mut self,
+        store: &Store,
+        backup: &Backup,
+        created_at: UnixMillis,
+    ) -> Result<LoadedStreams, Failure> {
         let mut outcome = LoadedStreams { moves: self.standby()?.moves, failed: Vec::new() };
-        let read = self.create_streams(store, backup, &mut outcome).await?;
+        let read = self.create_streams(store, backup, created_at, &mut outcome).await?;
         for rank in Rank::ALL.into_iter().rev() {
             let streams = Vec::from_iter(read.iter().filter(|(_, saved)| saved.rank() == rank).cloned());
             if let Some((name, cause)) = outcome.failed.first().filter(|_| rank == Rank::Positions) {
@@ -148,6 +152,7 @@ impl Follower<'_> {
         &self,
         store: &Store,
         backup: &'b Backup,
+        created_at: UnixMillis,
         outcome: &mut LoadedStreams,
     ) -> Result<Vec<ReadStream<'b>>, Failure> {
         let mut streams: Vec<&StreamInBackup> = backup.streams.iter().collect();
@@ -161,7 +166,7 @@ impl Follower<'_> {
                 let exists = self.site.catalog().followed_stream(stream.stream_id).is_some();
                 let created = match exists {
                     true => Ok(()),
-                    false => self.define(stream, &saved, UnixMillis(backup.created_ms), &mut outcome.moves).await,
+                    false => self.define(stream, &saved, created_at, &mut outcome.moves).await,
                 };
                 all.extend(outcome.tolerate(&stream.name, created)?.map(|()| (*stream, saved)));
             }

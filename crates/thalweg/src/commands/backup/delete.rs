@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_backup::location::Store;
-use thalweg_backup::{Backup, BackupError, Deleted, Free, Location, Progress, manifest, superseded};
+use thalweg_backup::{Backup, BackupError, Deleted, Free, Location, Progress, prunable};
 use thalweg_cli::confirm;
 use thalweg_types::{Clock, SystemClock};
 
@@ -44,7 +44,7 @@ pub(super) fn keep_last() -> clap::builder::RangedI64ValueParser<u32> {
 pub(super) async fn run(args: DeleteArgs) -> anyhow::Result<()> {
     let store = args.place.open(&s3_access(args.storage.timeout)?).map_err(BackupError::from)?;
     let ids = match args.keep_last {
-        Some(keep) => ids_of(&manifest::list(&store).await?.backups, keep, None),
+        Some(keep) => ids_of(&store, keep, None).await?,
         None => args.backups,
     };
     if !ids.is_empty() {
@@ -69,12 +69,17 @@ pub(super) async fn run(args: DeleteArgs) -> anyhow::Result<()> {
 
 /// Deletes the backups that `created` makes superfluous.
 pub(super) async fn keep_newest(store: &Store, created: &Backup, keep: u32) -> Result<Deleted, BackupError> {
-    let listed = manifest::list(store).await?;
-    delete(store, &ids_of(&listed.backups, keep, Some(created)), Free::Later).await
+    delete(store, &ids_of(store, keep, Some(created)).await?, Free::Later).await
 }
 
-fn ids_of(backups: &[Backup], keep: u32, of: Option<&Backup>) -> Vec<String> {
-    superseded(backups, keep as usize, of).into_iter().map(|backup| backup.id.clone()).collect()
+async fn ids_of(store: &Store, keep: u32, of: Option<&Backup>) -> Result<Vec<String>, BackupError> {
+    let found = prunable(store, keep as usize, of).await?;
+    for id in &found.damaged {
+        tell(&format!(
+            "backup {id} is damaged, so it does not replace older backups; `thalweg backup verify` shows the damage"
+        ));
+    }
+    Ok(found.ids)
 }
 
 async fn delete(store: &Store, ids: &[String], free: Free) -> Result<Deleted, BackupError> {

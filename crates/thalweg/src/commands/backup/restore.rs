@@ -204,7 +204,7 @@ async fn newest(
     }
     let partial = listed.backups.iter().rfind(|backup| backup.is_partial()).cloned();
     let backup = listed.to_restore(only)?;
-    if let Some(newer) = partial.filter(|partial| partial.created_ms > backup.created_ms) {
+    if let Some(newer) = partial.filter(|partial| partial.order() > backup.order()) {
         tell(&format!("backup {} is newer, but partial: it can only be restored by its ID", newer.id));
     }
     let which = match only {

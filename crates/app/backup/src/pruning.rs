@@ -1,0 +1,80 @@
+//! Chooses the backups that `--keep-last` deletes.
+//!
+//! Holds: a backup is deleted only if a newer one that replaces it shows no damage. So the newest good backup stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_types::StreamName;
+
+use crate::location::Store;
+use crate::manifest::{self, Backup};
+use crate::verify::shows_damage;
+use crate::{BackupError, layout};
+
+/// The outcome of [`prunable`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prunable {
+    /// The backups to delete, oldest first.
+    pub ids: Vec<String>,
+    /// The backups that would have replaced older ones, and are damaged.
+    pub damaged: Vec<String>,
+}
+
+/// Those of the [`superseded`] backups at a location that can be deleted safely.
+pub async fn prunable(store: &Store, keep: usize, of: Option<&Backup>) -> Result<Prunable, BackupError> {
+    let backups = manifest::list(store).await?.backups;
+    let found = store.list(&layout::backups_folder()).await?;
+    let written = BTreeMap::from_iter(found.iter().filter_map(|it| Some((layout::backup_id(&it.name)?, it.written))));
+    // Earlier versions order a backup by their clock alone, so the storage's clock has to confirm that order.
+    let is_confirmed = |newer: &Backup, older: &Backup| {
+        older.order_ms.is_some() || written.get(newer.id.as_str()) >= written.get(older.id.as_str())
+    };
+    let mut damage = BTreeMap::<&str, bool>::new();
+    let mut ids = Vec::new();
+    for older in superseded(&backups, keep, of) {
+        for newer in backups.iter().rev().take_while(|newer| newer.id != older.id) {
+            if !replaces(newer, older) || !is_confirmed(newer, older) {
+                continue;
+            }
+            let is_damaged = match damage.get(newer.id.as_str()) {
+                Some(is_damaged) => *is_damaged,
+                None => shows_damage(store, newer).await?,
+            };
+            damage.insert(&newer.id, is_damaged);
+            if !is_damaged {
+                ids.push(older.id.clone());
+                break;
+            }
+        }
+    }
+    damage.retain(|_, is_damaged| *is_damaged);
+    Ok(Prunable { ids, damaged: damage.into_keys().map(str::to_owned).collect() })
+}
+
+/// The backups with at least `keep` newer ones of the same cluster and the same streams. Both lists begin with the oldest.
+/// `of` limits them to the others that are like this one.
+///
+/// Backups that were made without a majority or are partial lack records: they do not count, and stay. So do those of a
+/// schedule, which deletes them itself. A backup with replica warnings supersedes only others that have some.
+pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -> Vec<&'b Backup> {
+    let is_selected = |backup: &&Backup| counts(backup) && of.is_none_or(|of| is_alike(of, backup));
+    let by_age: Vec<&Backup> = backups.iter().filter(is_selected).collect();
+    let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| replaces(newer, by_age[at])).count();
+    let old = (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]);
+    old.filter(|old| of.is_none_or(|of| of.id != old.id)).collect()
+}
+
+fn counts(backup: &Backup) -> bool {
+    backup.schedule_secs.is_none() && !backup.without_majority && !backup.is_partial()
+}
+
+fn replaces(newer: &Backup, older: &Backup) -> bool {
+    counts(newer) && is_alike(newer, older) && (older.has_replica_warnings() || !newer.has_replica_warnings())
+}
+
+/// Whether two backups were made by the same command: of all streams, or of the same ones.
+fn is_alike(a: &Backup, b: &Backup) -> bool {
+    let names =
+        |backup: &Backup| backup.streams.iter().map(|stream| stream.name.clone()).collect::<BTreeSet<StreamName>>();
+    a.cluster == b.cluster && (a.all_streams && b.all_streams || names(a) == names(b))
+}
