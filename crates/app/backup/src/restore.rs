@@ -228,7 +228,7 @@ pub(crate) async fn restore_content(
     Ok(Restored {
         key_warning: data_keys.check(client, &restore.name).await,
         name: restore.name,
-        records: restore.stream.records,
+        records: loaded.iter().map(|shard| shard.records).sum(),
         expired_records: loaded.iter().map(|shard| shard.expired_records).sum(),
         retention_hours: definition.retention_hours,
         left_out: loaded.into_iter().flat_map(|shard| shard.left_out).collect(),
@@ -267,7 +267,7 @@ async fn readable_since(store: &Store, backup: &Backup, content: &StreamContent)
     // Earlier versions note no horizon. Records that had expired are in their backups only by the objects of older ones.
     let is_older = |other: &Backup| {
         let has_stream = other.streams.iter().any(|stream| stream.stream_id == content.stream_id);
-        has_stream && other.cluster == backup.cluster && other.created_ms < backup.created_ms
+        has_stream && other.cluster == backup.cluster && other.order() < backup.order()
     };
     Ok(if manifest::list(store).await?.backups.iter().any(is_older) { by_retention } else { UnixMillis(0) })
 }
@@ -292,6 +292,8 @@ struct ShardLoad<'a> {
 /// What became of the records of one shard.
 #[derive(Default)]
 struct Loaded {
+    /// All of them, including damaged ones. The names of tiered objects give a wrong number if one lacks batches.
+    records: u64,
     /// Those that are past retention.
     expired_records: u64,
     left_out: Vec<LeftOut>,
@@ -299,9 +301,9 @@ struct Loaded {
 
 impl ShardLoad<'_> {
     async fn run(self, to: Option<&LoadingShard>) -> Result<Loaded, BackupError> {
-        let mut loaded = Loaded::default();
         // If the records were complete before, the restore only has to be ended.
-        let Some(to) = to else { return Ok(loaded) };
+        let Some(to) = to else { return Ok(Loaded { records: self.shard.records(), ..Loaded::default() }) };
+        let mut loaded = Loaded { records: self.shard.base_records(), ..Loaded::default() };
         let mut objects = batches_from(self.reading, self.content, self.shard, 0)?;
         let target = ShardTarget { client: self.client, stream: self.stream, jobs: self.jobs, to };
         let writer = ShardWriter { target, first_index: self.shard.first_readable() };
@@ -314,6 +316,7 @@ impl ShardLoad<'_> {
             }
             let records = object.batches.iter().filter(|(stored, _)| self.has_expired(stored));
             loaded.expired_records += records.map(|(_, records)| *records as u64).sum::<u64>();
+            loaded.records += object.records;
             loaded.left_out.extend(object.left_out.take());
             let batches = self.repaired(std::mem::take(&mut object.batches), salvage.as_mut())?;
             for (stored, _) in batches.iter().filter(|(stored, _)| !self.has_expired(stored)) {

@@ -30,7 +30,7 @@ pub(crate) struct ObjectBatches {
     /// In order, each with the number of its records.
     pub(crate) batches: Vec<(StoredBatch, usize)>,
     pub(crate) left_out: Option<LeftOut>,
-    /// Of the whole object.
+    /// Of the whole object, including damaged ones, but without those of a tiered object that was read before.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     _memory: Reservation,

@@ -34,6 +34,10 @@ pub(crate) use part::{Coverage, TieredPart, TieredRead};
 pub use probe::{PROBES, TieringProbe};
 pub use restore::{FoundStream, TieredRestore, find_streams, restore_stream};
 
+/// Objects that overlap may follow the last name of a listing. A reader therefore lists at least this many names beyond an
+/// object before it uses the object.
+pub const NAMES_LEFT_MIN: usize = 16;
+
 /// A shard of one incarnation of a stream.
 pub type ShardKey = (StreamId, ShardId);
 

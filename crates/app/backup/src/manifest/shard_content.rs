@@ -8,6 +8,7 @@ use thalweg_types::{ShardId, UnixMillis};
 
 use crate::agreement::{ReplicaWarning, Retirement};
 use crate::compacted::SavedBase;
+use crate::layout::RecordObject;
 use crate::tiered::TieredPart;
 
 /// The records of one shard: every batch with a log index from `first_index` on and below `next_index`.
@@ -93,6 +94,13 @@ impl ShardContent {
     pub(crate) fn lacks_base(&self) -> bool {
         self.compacted
             .is_some_and(|base| self.first_readable() > base.horizon() || self.next_index <= base.closing_index)
+    }
+
+    /// Its records according to the names of its objects.
+    pub(crate) fn records(&self) -> u64 {
+        let objects = self.objects.iter().filter_map(|name| name.parse::<RecordObject>().ok());
+        let tiered = self.tiered.as_ref().map_or(0, |part| part.records);
+        objects.map(|object| object.records).sum::<u64>() + tiered + self.base_records()
     }
 
     /// The records in its base, which the names of the record objects do not count.

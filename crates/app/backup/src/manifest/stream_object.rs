@@ -49,14 +49,13 @@ pub(crate) fn entry(content: &StreamContent, sha256: String) -> StreamInBackup {
     let objects = || content.shards.iter().flat_map(|shard| &shard.objects);
     let objects = || objects().filter_map(|name| name.parse::<RecordObject>().ok());
     let tiered = || content.shards.iter().filter_map(|shard| shard.tiered.as_ref());
-    let in_bases = content.shards.iter().map(ShardContent::base_records);
     let abandoned = content.definition.lost_objects.iter().filter(|lost| lost.is_abandoned);
     StreamInBackup {
         name: content.definition.name.clone(),
         stream_id: content.stream_id,
         sha256,
         shards: content.shards.len() as u32,
-        records: objects().map(|object| object.records).chain(tiered().map(|part| part.records)).chain(in_bases).sum(),
+        records: content.shards.iter().map(ShardContent::records).sum(),
         bytes: objects().map(|object| object.bytes).chain(tiered().map(|part| part.bytes)).sum(),
         missing_shards: Vec::new(),
         stale: None,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thalweg_catalog::LostObject;
@@ -15,7 +15,7 @@ use thalweg_client::backup::{LOAD_BYTES_MAX, StoredBatch};
 use thalweg_memory::Reservation;
 use thalweg_types::{BatchOffsets, Partition, UnixMillis};
 
-use super::{Listed, ShardKey, Table, TierStore, TieredObject};
+use super::{Listed, NAMES_LEFT_MIN, ShardKey, Table, TierStore, TieredObject};
 use crate::Memory;
 use crate::location::{Store, StoreError};
 use crate::store::content_or_damage;
@@ -63,7 +63,7 @@ pub(crate) struct TieredRead {
     pub(crate) name: String,
     /// Where the next one continues.
     next: Progress,
-    /// The records and the bytes that it should have.
+    /// The records that it should have. Each record of the part is counted by one read only.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     /// Its intact batches from the wanted index on, with the number of their records.
@@ -102,17 +102,18 @@ impl TieredRead {
         if lacking.is_empty() {
             return;
         }
+        let older_records = self.records - self.batch_records();
         if other.next < self.next.index {
             self.next = Progress::after(other);
         }
         self.batches.extend(lacking);
         self.batches.retain(|(stored, _)| stored.index < self.next.index);
         self.batches.sort_by_key(|(stored, _)| stored.index);
-        self.records = self.batch_records();
+        self.records = older_records + self.batch_records();
     }
 
     fn batch_records(&self) -> u64 {
-        self.batches.iter().map(|(_, records)| *records as u64).sum()
+        count_records(&self.batches)
     }
 
     /// Treats the batches whose offsets earlier batches have used as damaged, because a shard would ignore them. `ends` has
@@ -132,6 +133,26 @@ impl TieredRead {
             self.damage = Some("a replica of release 0.3.0 gave its records the offsets of earlier records".to_owned());
         }
     }
+}
+
+fn count_records(batches: &[(StoredBatch, usize)]) -> u64 {
+    batches.iter().map(|(_, records)| *records as u64).sum()
+}
+
+/// The next objects that end after `index`: a page, and more if objects with that index are near its end.
+async fn objects_around(objects: &TierStore, shard: ShardKey, index: u64) -> Result<Vec<TieredObject>, StoreError> {
+    let mut listing = std::pin::pin!(objects.objects_after(shard, index, PAGE_NAMES));
+    let mut found = Vec::new();
+    let mut wanted = PAGE_NAMES;
+    while found.len() < wanted
+        && let Some(Listed { object, .. }) = listing.try_next().await?
+    {
+        if object.first <= index {
+            wanted = wanted.max(found.len() + 1 + NAMES_LEFT_MIN);
+        }
+        found.push(object);
+    }
+    Ok(found)
 }
 
 fn is_whole(listed: &Listed, index: u64) -> bool {
@@ -240,13 +261,16 @@ impl TieredPart {
         shard: ShardKey,
         at: Progress,
     ) -> Result<TieredRead, StoreError> {
-        let after = objects.page_after(shard, at.index, PAGE_NAMES).await?.into_iter().map(|listed| listed.object);
-        let after = after.filter(|object| object.arrived <= self.last_arrived);
-        let (mut having, later): (Vec<TieredObject>, Vec<TieredObject>) = after.partition(|it| it.first <= at.index);
+        // An object with later arrivals ends beyond the part, or is of a cluster that was set back.
+        let (after, younger): (Vec<TieredObject>, Vec<TieredObject>) =
+            objects_around(objects, shard, at.index).await?.into_iter().partition(|it| it.arrived <= self.last_arrived);
+        let beyond = Vec::from_iter(younger.into_iter().filter(|it| it.next > self.next_index));
+        let (mut having, later): (Vec<TieredObject>, Vec<TieredObject>) =
+            after.into_iter().partition(|it| it.first <= at.index);
         // Those that reach further are what the shard has used. One that ends beyond the part is the last choice.
         having.sort_by_key(|it| (it.next > self.next_index, std::cmp::Reverse(it.next)));
-        let reach = having.iter().map(|object| object.next).max().unwrap_or(0);
-        let overlapping = || having.iter().chain(later.iter().filter(|object| object.first < reach));
+        let reach = having.iter().map(|object| object.next).max().unwrap_or(0).min(self.next_index);
+        let overlapping = || having.iter().chain(later.iter().chain(&beyond).filter(|object| object.first < reach));
         let bytes = overlapping().map(|object| object.bytes as usize).max().unwrap_or(0);
         // A second object is in memory together with the batches that are copied from it.
         let copies = if overlapping().count() > 1 { 3 } else { 1 };
@@ -261,25 +285,33 @@ impl TieredPart {
             }
             best.get_or_insert((object, batches, damage));
         }
+        let abandoned: u64 = self.gaps.iter().map(|gap| gap.records).sum();
+        let end = Progress { index: self.next_index, records_before: self.records_before + self.records + abandoned };
         if let Some((object, mut found, damage)) = best {
-            found.retain(|(stored, _)| (at.index..self.next_index).contains(&stored.index));
-            let TieredObject { records, bytes, .. } = object;
+            let next = if object.next > end.index { end } else { Progress::after(&object) };
+            found.retain(|(stored, _)| stored.index < next.index);
+            let with_older = count_records(&found);
+            found.retain(|(stored, _)| stored.index >= at.index);
+            let records = match damage {
+                None if at.index == self.first_index => with_older,
+                None => count_records(&found),
+                Some(_) if object.first == at.index && object.next == next.index => object.records,
+                Some(_) => next.records_before.saturating_sub(at.records_before).min(object.records),
+            };
             let name = objects.name(shard, &object);
-            let next = Progress::after(&object);
-            let mut read = TieredRead { name, next, records, bytes, batches: found, damage, memory };
+            let mut read = TieredRead { name, next, records, bytes: object.bytes, batches: found, damage, memory };
             // An object lacks the batches that a replica of release 0.3.0 has wrongly rejected, and another may have them.
-            for other in untried.chain(later).filter(|other| other.next <= self.next_index) {
+            for other in untried.chain(later).chain(beyond) {
                 if read.damage.is_none()
                     && other.first < read.next.index
                     && let (found, None) = batches(&other, content_or_damage(objects.get_whole(shard, &other).await)?)
+                    && self.is_of_same_log(&found)
                 {
                     read.complete_with(at.index, &other, found);
                 }
             }
             return Ok(read);
         }
-        let abandoned: u64 = self.gaps.iter().map(|gap| gap.records).sum();
-        let end = Progress { index: self.next_index, records_before: self.records_before + self.records + abandoned };
         let later = later.iter().map(|it| Progress { index: it.first, records_before: it.records_before });
         let mut next = later.chain([end]).min_by_key(|next| next.index).unwrap_or(end);
         while let Some(gap) = self.gaps.iter().find(|gap| gap.next_index == next.index && gap.first_index > at.index) {
@@ -294,6 +326,11 @@ impl TieredPart {
             damage: Some("it is missing".to_owned()),
             memory,
         })
+    }
+
+    /// Whether the batches with indexes of the part arrived in time for it. Those of a cluster that was set back are later.
+    fn is_of_same_log(&self, batches: &[(StoredBatch, usize)]) -> bool {
+        batches.iter().all(|(stored, _)| stored.index >= self.next_index || stored.arrived <= self.last_arrived)
     }
 }
 
@@ -327,7 +364,8 @@ fn batches(object: &TieredObject, content: Result<Bytes, String>) -> (Vec<(Store
 
 #[cfg(test)]
 mod tests {
-    use futures::TryStreamExt;
+    use std::convert::identity;
+
     use thalweg_types::{BatchBuilder, Record, Run, ShardId, StreamId};
 
     use super::*;
@@ -335,32 +373,99 @@ mod tests {
 
     const SHARD: ShardKey = (StreamId(1), ShardId(0));
 
-    /// The indexes that a restore reads, and the number of records that it reports as damaged. Each object is given as the
-    /// index before it and the indexes of its batches. `offset_of` gives the record at an index its offset.
+    /// Writes an object with one record at each index. Each earlier index counts as one record too.
+    async fn put(
+        store: &Store,
+        before: u64,
+        indexes: &[u64],
+        offset_of: fn(u64) -> u64,
+        arrival_of: fn(u64) -> u64,
+    ) -> TieredObject {
+        let mut writer = TieredWriter::after(BatchFacts { index: before, ..BatchFacts::default() });
+        for index in indexes.iter().copied() {
+            let mut builder = BatchBuilder::with_capacity(0);
+            builder.push(&Record::new("key", "value")).unwrap();
+            let run = Run { partition: 0, records: 1, first: offset_of(index), latest_ms: 0 };
+            let batch = builder.finish().unwrap().with_offsets(&[run], &[0]).unwrap();
+            writer.push(&StoredBatch { index, arrived: UnixMillis(arrival_of(index)), batch }).unwrap();
+        }
+        let (object, content) = writer.finish();
+        let object = TieredObject { records_before: before, ..object };
+        TierStore::new(store.clone(), "c").put(SHARD, &object, content).await.unwrap();
+        object
+    }
+
+    /// The indexes that a restore reads up to the end of `last`, and the number of records that it reports as damaged.
+    /// The total that it reports must be the sum of both.
+    async fn read_until(store: &Store, last: &TieredObject) -> (Vec<u64>, u64) {
+        let memory = Memory::of_command();
+        let part = TieredPart::between("c", 1, 0, last, 0, &[]);
+        let mut reads = std::pin::pin!(part.read_from(store, &memory, SHARD, 0));
+        let (mut indexes, mut damaged, mut total) = (Vec::new(), 0, 0);
+        while let Some(read) = reads.try_next().await.unwrap() {
+            indexes.extend(read.batches.iter().map(|(stored, _)| stored.index));
+            damaged += read.damage.as_ref().map_or(0, |_| read.records - read.batch_records());
+            total += read.records;
+        }
+        assert_eq!(total, indexes.len() as u64 + damaged, "the total of {indexes:?}");
+        (indexes, damaged)
+    }
+
+    /// Reads all of these objects, each of which is given as the index before it and the indexes of its batches.
+    /// `offset_of` gives the record at an index its offset.
     async fn restored(stored: &[(u64, &[u64])], offset_of: fn(u64) -> u64) -> (Vec<u64>, u64) {
         let store = Store::in_memory();
         let mut names = Vec::new();
         for (before, indexes) in stored {
-            let mut writer = TieredWriter::after(BatchFacts { index: *before, ..BatchFacts::default() });
-            for index in indexes.iter().copied() {
-                let mut builder = BatchBuilder::with_capacity(0);
-                builder.push(&Record::new("key", "value")).unwrap();
-                let run = Run { partition: 0, records: 1, first: offset_of(index), latest_ms: 0 };
-                let batch = builder.finish().unwrap().with_offsets(&[run], &[0]).unwrap();
-                writer.push(&StoredBatch { index, arrived: UnixMillis(index), batch }).unwrap();
-            }
-            let (object, content) = writer.finish();
-            TierStore::new(store.clone(), "c").put(SHARD, &object, content).await.unwrap();
-            names.push(object);
+            names.push(put(&store, *before, indexes, offset_of, identity).await);
         }
-        let part = TieredPart::between("c", 1, 0, names.iter().max().unwrap(), 0, &[]);
-        let memory = Memory::of_command();
-        let reads = part.read_from(&store, &memory, SHARD, 0);
-        let add = async |(mut indexes, damaged): (Vec<u64>, u64), read: TieredRead| {
-            indexes.extend(read.batches.iter().map(|(stored, _)| stored.index));
-            Ok((indexes, damaged + read.damage.as_ref().map_or(0, |_| read.records - read.batch_records())))
-        };
-        reads.try_fold((Vec::new(), 0), add).await.unwrap()
+        read_until(&store, names.iter().max().unwrap()).await
+    }
+
+    #[tokio::test]
+    async fn an_object_that_ends_beyond_the_part_completes_it() {
+        let arrivals: [fn(u64) -> u64; 2] = [identity, |_| 7];
+        for arrival_of in arrivals {
+            let store = Store::in_memory();
+            let last = put(&store, 0, &[1, 4], identity, arrival_of).await;
+            put(&store, 0, &[1, 2, 3, 4, 5, 6], identity, arrival_of).await;
+            assert_eq!(read_until(&store, &last).await, (vec![1, 2, 3, 4], 0));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_object_of_a_cluster_that_was_set_back_does_not_complete_the_part() {
+        let store = Store::in_memory();
+        let last = put(&store, 0, &[1, 4], identity, identity).await;
+        put(&store, 0, &[2, 3, 5], identity, |index| index + 100).await;
+        assert_eq!(read_until(&store, &last).await, (vec![1, 4], 0));
+    }
+
+    #[tokio::test]
+    async fn the_end_of_a_listing_does_not_separate_objects_that_overlap() {
+        let store = Store::in_memory();
+        let end = PAGE_NAMES as u64 + 2;
+        put(&store, 0, &[1], identity, identity).await;
+        for index in 3..end - 1 {
+            put(&store, index - 1, &[index], identity, identity).await;
+        }
+        // This is the last name in the first listing.
+        put(&store, 0, &[1, end], identity, identity).await;
+        put(&store, end - 2, &[end - 1], identity, identity).await;
+        let all = Vec::from_iter(1..=end + 1);
+        let last = put(&store, 0, &all, identity, identity).await;
+        assert_eq!(read_until(&store, &last).await, (all, 0));
+    }
+
+    #[tokio::test]
+    async fn records_that_two_objects_have_are_counted_once() {
+        assert_eq!(restored(&[(0, &[1, 2, 3]), (1, &[2, 3, 4, 5])], identity).await, (vec![1, 2, 3, 4, 5], 0));
+
+        let store = Store::in_memory();
+        put(&store, 0, &[1, 2, 3], identity, identity).await;
+        let last = put(&store, 1, &[2, 3, 4, 5], identity, identity).await;
+        TierStore::new(store.clone(), "c").put(SHARD, &last, Vec::new()).await.unwrap();
+        assert_eq!(read_until(&store, &last).await, (vec![1, 2, 3], 2));
     }
 
     #[tokio::test]

@@ -11,7 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_backup::StoreError;
-use thalweg_backup::tiered::{BatchFacts, Block, Listed, ShardKey, TABLE_BYTES_MAX, Table, TieredObject};
+use thalweg_backup::tiered::{
+    BatchFacts, Block, Listed, NAMES_LEFT_MIN, ShardKey, TABLE_BYTES_MAX, Table, TieredObject,
+};
 use thalweg_memory::Share;
 use thalweg_shard::read::ColdError;
 use thalweg_types::UnixMillis;
@@ -26,8 +28,6 @@ use crate::storage::{Storage, Storages};
 const REQUESTS_MAX: usize = 32;
 /// Names in one listing.
 const PAGE_NAMES: usize = 64;
-/// Objects that overlap may follow the last name of a listing, so a listing is continued before fewer names than this are left.
-const NAMES_LEFT_MIN: usize = 16;
 const PAGE_BYTES: usize = PAGE_NAMES * size_of::<Listed>();
 /// The memory for pages of names, and likewise that for tables.
 const INDEX_BYTES: usize = 4 * 1024 * 1024;
