@@ -113,8 +113,8 @@ async fn idle_tiered_shards_cost_no_requests_and_no_bytes() {
         site.write(1).await;
         let (backup, busy, busy_bytes) = site.back_up().await;
         println!("{shards} shards: first {first:?}; idle {idle:?}; one new record {busy:?}, {busy_bytes} bytes");
-        assert_eq!((idle, idle_bytes), (Requests { lists: 1, reads: 2, writes: 1, deletes: 0 }, 0));
-        assert_eq!(busy, Requests { lists: 3, reads: 2, writes: 3, deletes: 0 });
+        assert_eq!((idle, idle_bytes), (Requests { lists: 2, reads: 1, writes: 1, deletes: 0 }, 0));
+        assert_eq!(busy, Requests { lists: 4, reads: 1, writes: 3, deletes: 0 });
         assert!(busy_bytes < 16 * 1024, "{busy_bytes}");
         assert_eq!(site.verified(&backup).await, records as u64 + 1);
     }

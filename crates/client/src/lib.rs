@@ -89,7 +89,9 @@ pub use transport::{call, connect, credentials};
 
 pub use admin::access_keys::{AccessKeyDescription, CallerDescription, KeyOptions, NewAccessKey};
 pub use admin::backup::Backups;
-pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk, RollbackProgress};
+pub use admin::cluster::{
+    ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk, RollbackProgress, SetAsideReplica,
+};
 pub use admin::describe::{ClusterDescription, NodeDescription, ReplicaCounts, ShardDescription, StreamDescription};
 pub use admin::events::{ClusterEvent, EventPage, ListEvents};
 pub use admin::groups::{

@@ -102,7 +102,7 @@ enum HandOver {
 impl Core {
     /// Starts the core within a tokio runtime. A cluster only forms if the routes are served.
     pub fn start(options: CoreOptions, parts: CoreParts) -> io::Result<Core> {
-        let CoreParts { id, data: Data { identity, log, .. }, clock, seed, connector } = parts;
+        let CoreParts { id, data: Data { identity, catalog, log, .. }, clock, seed, connector } = parts;
         let reported = ReportedClock(Some(clock.clone()));
         let raft_options = thalweg_raft::Options { clock: reported, ..options.raft };
         let groups = RaftGroups::start(id, raft_options, log.clone(), connector.clone());
@@ -117,9 +117,18 @@ impl Core {
         let reported = observations.clone();
         let steady_clock = host.steady_clock();
         let (groups_there, clock_there) = (groups.clone(), clock.clone());
-        let parts =
-            Parts { groups: groups_there, identity, clock: clock_there, steady_clock, seed, connector, observations };
+        let parts = Parts {
+            groups: groups_there,
+            identity,
+            catalog,
+            clock: clock_there,
+            steady_clock,
+            seed,
+            connector,
+            observations,
+        };
         let controller = Controller::start(options.controller, parts)?;
+        host.open_only_below(controller.saved_groups_below());
         let key_reports = controller.key_reports();
         keyring.report_fingerprints(move |fingerprints| key_reports.set(fingerprints));
         let confirm = controller.confirmer();

@@ -2,14 +2,17 @@
 //!
 //! [`identity`] is the file that says to which node the directory belongs, and [`node_id`] chooses the id of a new one.
 //! [`sealing`] and [`private_files`] keep what is in the directory from others. [`presence`] notices if it disappears.
+//! [`catalog_file`] has the node's copy of the catalog, and [`stopped`] opens the directory of a node that does not run.
 //!
 //! Holds: an identity without its log is refused; see [`identity`].
 
+pub(crate) mod catalog_file;
 pub(crate) mod identity;
 pub(crate) mod node_id;
 pub(crate) mod presence;
 pub(crate) mod private_files;
 pub(crate) mod sealing;
+pub(crate) mod stopped;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +24,7 @@ use thalweg_types::{Incarnation, NodeId};
 use thalweg_wal::{Disk, RealDisk, Wal};
 
 use crate::{Config, SealingError, StartError};
+use catalog_file::CatalogFile;
 use identity::IdentityFile;
 
 /// How often the record store is checked for damage.
@@ -138,6 +142,8 @@ impl Rebuild {
 pub struct Data {
     /// The identity, kept in the same directory.
     pub identity: Arc<dyn IdentityStore>,
+    /// The copy of the catalog, kept there too.
+    pub catalog: Arc<CatalogFile>,
     /// The log.
     pub log: NodeLog,
     /// Whether its secrets are sealed.
@@ -165,6 +171,7 @@ impl Data {
         let store = store(&kept).map_err(failed)?;
         let sealing = sealing(&kept)?;
         let identity = identity.sealed_by(sealing.clone());
+        let catalog = Arc::new(CatalogFile::new(disk.clone(), dir, sealing.clone()));
         let (dir, incarnation) = (dir.join("wal"), kept.incarnation.0);
         let options = thalweg_storage::Options { identity: incarnation, dir, sealing: sealing.clone(), ..options };
         let (log, report) = NodeLog::open(options, disk, store, driver).map_err(|error| failed(error.to_string()))?;
@@ -176,7 +183,7 @@ impl Data {
                  data from their peers"
             );
         }
-        Ok(Data { identity: Arc::new(identity), log, sealing, damaged: report.damaged.is_some() })
+        Ok(Data { identity: Arc::new(identity), catalog, log, sealing, damaged: report.damaged.is_some() })
     }
 }
 

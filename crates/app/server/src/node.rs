@@ -127,7 +127,7 @@ impl Node {
         let data =
             open_data(&config, budget.storage(), (id, Incarnation(drawn.incarnation)), drawn.data_key, clock.now())
                 .await?;
-        let sealing = data.sealing.clone();
+        let (sealing, catalog_file) = (data.sealing.clone(), data.catalog.clone());
         let rebuilds = Some(Rebuild::of(&config)).filter(|rebuild| rebuild.allowed);
         let rebuilds = rebuilds.map(|rebuild| (data.identity.clone(), rebuild));
         let connectors = Connectors::new(tls.as_ref());
@@ -149,7 +149,7 @@ impl Node {
             core.add_task(tokio::spawn(sealing::watch_key(config.clone(), core.controller().problems())));
         }
         let sealed = sealing::begin_when_understood(config.clone(), drawn.data_key, sealing.clone(), catalog.clone());
-        core.add_task(tokio::spawn(sealed));
+        core.add_task(tokio::spawn(sealing::then_seal_catalog(sealed, sealing.clone(), catalog_file)));
         let unfound = watch_reachability(&mut core, &config, advertised);
         let outages = outages::watch(
             core.log().clone(),

@@ -37,8 +37,8 @@ pub(crate) fn rest_after(check: Duration) -> Duration {
 }
 
 /// Whenever the catalog changes, passes the feature level and the replicas to run to the host. Once a catalog is
-/// `confirmed`, which the image is never older than, the host may remove replicas that are not listed. A removed node
-/// gets no updates: it is about to end, and its data may be the last copy.
+/// `confirmed`, which the image is never older than, the host may remove replicas that are not listed. A node that is removed
+/// or excluded gets no updates: it is about to end, and its data may be the last copy.
 pub(crate) async fn follow_image(
     node: NodeId,
     mut image: watch::Receiver<Arc<ClusterImage>>,
@@ -52,19 +52,17 @@ pub(crate) async fn follow_image(
         Point::CatalogReceived.pause().await;
         let now = image.borrow_and_update().catalog.clone();
         let is_news = followed.as_ref().is_none_or(|followed| followed.revision() != now.revision());
-        let is_member = now.node(node).is_some_and(|me| me.state != NodeState::Removed);
+        let is_member = now.node(node).is_some_and(|me| !me.is_gone());
         if is_news && is_member {
             clock.set_members(members(&now, node));
             host.set_feature_level(now.feature_level());
             host.set_catalog(now.clone());
             match &followed {
                 Some(before) => host.apply_changes(desired_changes(before, &now, node)),
-                None => {
-                    host.apply_specs(desired_replicas(&now, node));
-                    if is_confirmed {
-                        host.remove_unlisted(now.next_group());
-                    }
-                }
+                None => host.apply_specs(desired_replicas(&now, node)),
+            }
+            if is_confirmed && followed.as_ref().is_none_or(|before| !before.set_aside().eq(now.set_aside())) {
+                host.remove_unlisted(now.next_group());
             }
             followed = Some(now);
         }

@@ -10,7 +10,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use thalweg_types::{GroupId, KeyName, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -23,8 +23,8 @@ use crate::settings::logouts::Logouts;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Movement, Node,
-    Ownership, Place, Quota, Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream,
-    TableSchema, Tiering,
+    Ownership, Place, Quota, Reshard, ReshardId, Rollback, SetAsideReplica, Shard, Standby, StandbyStream,
+    StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -83,6 +83,8 @@ pub struct Catalog {
     pub(crate) rollback: Option<Rollback>,
     #[serde(default, skip_serializing_if = "Movement::is_default")]
     pub(crate) movement: Movement,
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) set_aside: OrdSet<SetAsideReplica>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -113,6 +115,9 @@ pub struct FormerCluster {
     pub id: String,
     /// The nodes that were given up. They cannot return.
     pub lost_nodes: Vec<NodeId>,
+    /// The first id that those nodes may have given to a stream. Recoveries below feature level 7 did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_unknown_stream: Option<StreamId>,
 }
 
 impl fmt::Debug for Cluster {
@@ -155,6 +160,7 @@ impl Default for Catalog {
             ownership: Arc::default(),
             rollback: None,
             movement: Movement::default(),
+            set_aside: OrdSet::new(),
             summary: Summary::default(),
         }
     }

@@ -150,6 +150,13 @@ pub enum Command {
         /// The id of the request that began it.
         request: u64,
     },
+    /// A step of a recovery.
+    ChangeRecovery {
+        /// The step.
+        change: crate::RecoveryChange,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
     /// Changes the schedule of backups, or notes how they go.
     ChangeBackupSchedule {
         /// The change.

@@ -25,6 +25,7 @@
 //! | [`nodes`] | nodes, and which of them get replicas |
 //! | [`streams`] | streams, their shards and lineage, and what each node has to run |
 //! | [`reshards`] | splits, merges and changes of the shard count, by users and by the cluster |
+//! | [`recovery`] | how shards continue after the loss of most of their replicas |
 //! | [`settings`] | settings of streams and of the account, consumers, tags and access keys |
 //! | [`encryption`] | the keys for encryption at rest, and which streams need them |
 //! | [`sites`] | the schedule of backups, the standby that loads them, and the ownership of their location |
@@ -51,6 +52,7 @@ mod jobs;
 mod nodes;
 mod operation;
 mod queues;
+pub mod recovery;
 mod refusal;
 mod reshards;
 mod resuming;
@@ -61,7 +63,7 @@ mod sites;
 mod streams;
 mod utc;
 
-pub use apply::{Applied, Losses, Outcome, Survivors};
+pub use apply::{Applied, NewController, Outcome};
 pub use catalog::{Catalog, Cluster, FormerCluster};
 pub use command::{Command, NewStream, ReplicasSeen, ReshardCause, ReshardKind, RetentionChange};
 pub use destination::{DeliveryShape, DestinationKind};
@@ -92,6 +94,8 @@ pub use nodes::placement;
 pub use nodes::replica_report::{ReplicaReport, ReplicaReports};
 pub use operation::CatalogOperation;
 pub use queues::{MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
+pub use recovery::plan::{LogIntegrity, SurvivingReplica, Survivors};
+pub use recovery::{RecoveryChange, RecoveryPlan, SetAsideReplica, ShardLoss, ShardRecovery};
 pub use refusal::{Missing, NodesProblem, Refusal, RefusalKind};
 pub use reshards::rate::WriteRate;
 pub use reshards::reshard::{Reshard, ReshardId, ReshardPhase};
@@ -139,7 +143,7 @@ pub use sites::standby::{SourceWriter, Standby, StandbyChange, StandbyPhase, Sta
 pub use sites::trouble::{BackupTrouble, TroubleCause};
 pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};
-pub use streams::desired::{ReplicaSpec, desired_changes, desired_replicas};
+pub use streams::desired::{Continuation, ReplicaSpec, desired_changes, desired_replicas};
 pub use streams::lineage::ShardFilter;
 pub use streams::partition_layouts::ShardLayout;
 pub use streams::shard::{Shard, ShardState};

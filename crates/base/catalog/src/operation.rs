@@ -34,6 +34,10 @@ pub enum CatalogOperation {
     },
     /// Replaces every open shard, because all disks were rolled back to a snapshot.
     BeginRollback { request: u64, offset_gap: Option<u64> },
+    /// Continues shards that have lost their majority, or discards the replicas that are set aside.
+    ChangeRecovery { change: crate::RecoveryChange },
+    /// Ends the time in which the cluster can return to an earlier version, because a recovery needs this level.
+    RaiseFeatureLevel { to: crate::FeatureLevel },
     /// Changes the schedule of backups, or notes how they go.
     ChangeBackupSchedule { change: Box<ScheduleChange> },
     /// Changes what the cluster knows about its ownership.
@@ -244,6 +248,7 @@ impl CatalogOperation {
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
             | CatalogOperation::BeginRollback { .. }
+            | CatalogOperation::RaiseFeatureLevel { .. }
             | CatalogOperation::ChangeBackupSchedule { .. }
             | CatalogOperation::ChangeOwnership { .. }
             | CatalogOperation::ChangeStandby { .. }
@@ -257,6 +262,7 @@ impl CatalogOperation {
             }
             CatalogOperation::Together(steps) => steps.iter().all(CatalogOperation::is_idempotent),
             CatalogOperation::CreateStream(_)
+            | CatalogOperation::ChangeRecovery { .. }
             | CatalogOperation::DeleteStream { .. }
             | CatalogOperation::SplitShard { .. }
             | CatalogOperation::MergeShards { .. }
@@ -314,6 +320,8 @@ impl CatalogOperation {
             CatalogOperation::BeginRollback { request, offset_gap } => {
                 Command::BeginRollback { request, offset_gap, now }
             }
+            CatalogOperation::ChangeRecovery { change } => Command::ChangeRecovery { change, now },
+            CatalogOperation::RaiseFeatureLevel { to } => Command::RaiseFeatureLevel { to },
             CatalogOperation::ChangeBackupSchedule { change } => Command::ChangeBackupSchedule { change, now },
             CatalogOperation::ChangeOwnership { change } => Command::ChangeOwnership { change, now },
             CatalogOperation::ChangeStandby { change } => {

@@ -55,6 +55,13 @@ pub enum Refusal {
          it with a new --node-id and an empty --data-dir"
     )]
     NodeRemoved { node: NodeId },
+    #[error(
+        "the cluster was recovered without node {node}: `thalweg admin extract` prints the records on its disk. To \
+         add this machine, start it with an unused --node-id and an empty --data-dir"
+    )]
+    NodeExcluded { node: NodeId },
+    #[error("a shard or a node has changed since the recovery plan was made: run the command again")]
+    RecoveryOutdated,
     #[error("node id {node} belongs to another data directory; start this node with a new id")]
     NodeIncarnation { node: NodeId },
     #[error("cannot {change:?} node {node}: it is {state:?}")]
@@ -409,8 +416,8 @@ pub enum Refusal {
     #[error("stream `{stream}` is not being scaled")]
     NoScaling { stream: StreamName },
     #[error(
-        "{shard} of stream `{stream}` is about to be replaced, because the disks were rolled back; wait until \
-         `thalweg admin events` shows `rollback_completed`, and then use its child"
+        "{shard} of stream `{stream}` is about to be replaced, because the disks were rolled back or the shard was \
+         recovered; wait until `thalweg stream shards {stream}` shows its child, and then use that"
     )]
     ShardStale { stream: StreamName, shard: ShardId },
     #[error("{shard} of stream `{stream}` was created after the rollback, and needs no replacement")]
@@ -488,7 +495,7 @@ impl Refusal {
             Site { problem } => problem.kind(),
             OffsetGap { .. } => RefusalKind::Invalid,
             EncryptionKeyUnknown { .. } | Encryption { .. } => RefusalKind::Invalid,
-            ShardStale { .. } | RollbackOfStandby => RefusalKind::InUse,
+            ShardStale { .. } | RollbackOfStandby | RecoveryOutdated => RefusalKind::InUse,
             ShardNotStale { .. } => RefusalKind::Overtaken,
             NodeUnknown { .. } => RefusalKind::NotFound(Missing::Node),
             StreamUnknown { .. } | StreamIncarnation { .. } => RefusalKind::NotFound(Missing::Stream),
@@ -534,7 +541,7 @@ impl Refusal {
             ConsumerLimit { .. } | AccessKeyLimit => RefusalKind::LimitExceeded,
             StreamStatus { .. } | ShardBusy { .. } | ShardOpening { .. } | ScalingRuns { .. } => RefusalKind::InUse,
             NodeInUse { .. } | StreamLoading { .. } | SecretReplaced => RefusalKind::InUse,
-            Definition { .. } | StreamInternal { .. } => RefusalKind::Invalid,
+            Definition { .. } | StreamInternal { .. } | NodeExcluded { .. } => RefusalKind::Invalid,
             ClusterFormed { .. } | NodeIdZero | NodeRemoved { .. } | NodeIncarnation { .. } | NodeChange { .. } => {
                 RefusalKind::Invalid
             }

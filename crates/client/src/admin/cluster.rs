@@ -50,7 +50,7 @@ pub struct DrainProgress {
     pub leaders_left: u32,
 }
 
-/// What is left of a cluster without a leader, and what a recovery gives up.
+/// What is left of a cluster that has lost a majority, and what a recovery gives up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// The nodes that continue: those that answer and belong together.
@@ -71,6 +71,27 @@ pub struct Recovery {
     pub disks: Vec<RecoveryDisk>,
     /// What may be missing afterwards, in texts for people.
     pub doubts: Vec<String>,
+    /// Whether the controller has a leader, so that only shards are recovered. `founder` is then that leader.
+    pub controller_survives: bool,
+    /// Shards that lost most of their replicas, and whose survivors prove that they have every acknowledged record.
+    pub complete_shards: Vec<(StreamName, ShardId)>,
+    /// Surviving replicas that no shard can use. They stay on their disks until [`Cluster::discard_set_aside`].
+    pub set_aside: Vec<SetAsideReplica>,
+}
+
+/// A replica that a recovery keeps on its node's disk, although no stream has its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SetAsideReplica {
+    /// Its node.
+    pub node: NodeId,
+    /// Its Raft group, by which `thalweg admin extract` finds it.
+    pub group: u64,
+}
+
+impl From<v1::SetAsideReplica> for SetAsideReplica {
+    fn from(replica: v1::SetAsideReplica) -> SetAsideReplica {
+        SetAsideReplica { node: NodeId(replica.node_id), group: replica.group }
+    }
 }
 
 /// What one node has of a cluster that is to be recovered.
@@ -210,7 +231,7 @@ impl Cluster {
         self.client.call(Idempotency::IdempotentAndSlow, call).await.map(drop)
     }
 
-    /// Says what a [recovery](Self::recover) would give up. Refused while the controller has a leader.
+    /// Says what a [recovery](Self::recover) would give up. Refused if the controller and all shards can elect a leader.
     pub async fn plan_recovery(&self) -> Result<Recovery, CallError> {
         self.plan_recovery_without(&[]).await
     }
@@ -227,7 +248,7 @@ impl Cluster {
         }
     }
 
-    /// Continues the cluster as `plan` says. The survivors start again for it.
+    /// Continues the cluster as `plan` says. Unless the controller survives, the survivors start again for it.
     pub async fn recover(&self, plan: &Recovery) -> Result<Recovery, CallError> {
         self.recover_with(&plan.survivors, &plan.left_out).await
     }
@@ -253,7 +274,20 @@ impl Cluster {
             uncertain_shards: shards(answer.uncertain_shards)?,
             disks: answer.disks.into_iter().map(Into::into).collect(),
             doubts: answer.doubts,
+            controller_survives: answer.controller_survives,
+            complete_shards: shards(answer.complete_shards)?,
+            set_aside: answer.set_aside.into_iter().map(Into::into).collect(),
         })
+    }
+
+    /// Deletes the replicas that recoveries have set aside, with their records, and returns them.
+    pub async fn discard_set_aside(&self) -> Result<Vec<SetAsideReplica>, CallError> {
+        let call = |line| async move {
+            let line = version::checked(line, Some((FeatureLevel::RECOVERY, "replicas that are set aside"))).await?;
+            stub::cluster(line).discard_set_aside(v1::DiscardSetAsideRequest {}).await
+        };
+        let answer = self.client.call(Idempotency::IdempotentAndSlow, call).await?;
+        Ok(answer.discarded.into_iter().map(Into::into).collect())
     }
 
     /// Confirms that a cluster which has started at other addresses is no copy, so that its deliveries and triggers go on.
@@ -278,7 +312,8 @@ impl Cluster {
         self.client.call(Idempotency::IdempotentAndSlow, call).await.map(drop)
     }
 
-    /// The shards that still have to be replaced after [`confirm_rollback`](Self::confirm_rollback).
+    /// The shards that still have to be replaced after [`confirm_rollback`](Self::confirm_rollback) or
+    /// [`recover`](Self::recover).
     pub async fn rollback_progress(&self) -> Result<RollbackProgress, CallError> {
         let call = |line| async move { stub::cluster(line).describe_rollback(v1::DescribeRollbackRequest {}).await };
         let answer = self.client.call(Idempotency::Idempotent, call).await?;

@@ -73,6 +73,10 @@ pub fn successor_of<'n>(
 
 fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<String> {
     let NodeDescription { id, state, connected, .. } = node;
+    // The only problem that the controller reports of an absent node is that its replicas cannot be rebuilt.
+    if !connected && !node.problems.is_empty() {
+        return Some(format!("node {id} is out of contact"));
+    }
     if let Some(successor) = successor_of(node, successors) {
         return (node.replica_count > 0 || node.controller_voter).then(|| {
             format!(

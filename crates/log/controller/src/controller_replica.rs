@@ -121,6 +121,9 @@ fn save_addresses(node: &Node, problems: &Problems) {
     }
     let saved = node.keeper.update(|identity| {
         identity.home = home;
+        if image.has_controller_quorum() {
+            identity.contacts.clear();
+        }
         if let Some(belonging) = &mut identity.cluster {
             belonging.controllers = controllers;
         }

@@ -1,5 +1,5 @@
-//! The identity of this node and of the cluster it belongs to. Besides the Raft logs, this is the only
-//! state of the controller that has to survive on the node's own disk.
+//! The identity of this node and of the cluster it belongs to. Besides the Raft logs and the copy of the
+//! catalog, this is the only state of the controller on the node's own disk.
 //!
 //! ```text
 //!   Fresh ──► Forming ──► Member       the seed with the lowest id draws the cluster's id
@@ -9,6 +9,7 @@
 //! Holds: once a node has a cluster id, it keeps it until an operator recovers the cluster. Every change is on disk
 //! before any other component can see it. The server owns the file and passes an [`IdentityStore`].
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -53,6 +54,9 @@ pub struct Identity {
     /// What the next start has to do, after most nodes of the cluster were lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<PendingRecovery>,
+    /// The peer addresses of nodes that have called while the controller had no leader, and that this node's catalog lacks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub contacts: BTreeSet<String>,
 }
 
 /// How a survivor continues without the lost nodes.
@@ -62,7 +66,7 @@ pub struct PendingRecovery {
     pub cluster_id: String,
     /// The nodes at which the controller is found.
     pub controllers: Vec<Member>,
-    /// The groups that continue with this node's replica alone.
+    /// The groups that continue with this node's replica alone. From feature level 7 on, the catalog says so instead.
     pub groups: Vec<GroupId>,
     /// The catalog with its events, encoded, if this node founds the controller anew.
     pub catalog: Option<String>,
@@ -111,6 +115,7 @@ impl Identity {
             peers,
             unfilled: true,
             recovery,
+            contacts: BTreeSet::new(),
         }
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, NodeState, Shard, Stream};
+use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, Shard, Stream, StreamStatus};
 use thalweg_types::{GroupId, NodeId};
 
 /// The leader of a group. Of two values, the greater is the newer.
@@ -74,7 +74,7 @@ impl ClusterImage {
         let taken: BTreeSet<&str> = connected.map(|node| node.peer_address.as_str()).collect();
         self.catalog.nodes().map(move |node| {
             let is_replaced = !is_connected(node) && taken.contains(node.peer_address.as_str());
-            let is_gone = is_replaced || node.state == NodeState::Removed;
+            let is_gone = is_replaced || node.is_gone();
             (node.id, (!is_gone).then_some(node.peer_address.as_str()))
         })
     }
@@ -90,6 +90,40 @@ impl ClusterImage {
             |voters: &[NodeId]| 2 * voters.iter().filter(|node| self.connected.contains(node)).count() > voters.len();
         let is_led = self.leader(shard.group).is_some_and(|leader| self.connected.contains(&leader));
         self.controller_leader.is_some() && !(is_led && (has_quorum(&shard.replicas) || has_quorum(&shard.previous)))
+    }
+
+    /// For each node that is out of contact, a text for operators if shards have lost their majority with it.
+    pub(crate) fn lost_majorities(&self) -> BTreeMap<NodeId, String> {
+        let mut counts: BTreeMap<NodeId, (u32, BTreeSet<NodeId>)> = BTreeMap::new();
+        let is_kept = |stream: &Stream| stream.status != StreamStatus::Deleting && stream.loading.is_none();
+        for (_, shard) in self.catalog.shards().filter(|(stream, _)| is_kept(stream)) {
+            let absent = || shard.hosts().filter(|host| !self.connected.contains(host));
+            if absent().next().is_some() && self.lacks_majority(shard, absent().count()) {
+                for node in absent() {
+                    let (shards, nodes) = counts.entry(node).or_default();
+                    *shards += 1;
+                    nodes.extend(absent());
+                }
+            }
+        }
+        let text = |(shards, nodes): (u32, BTreeSet<NodeId>)| {
+            let shards =
+                if shards == 1 { "1 of its shards has".to_owned() } else { format!("{shards} of its shards have") };
+            let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}"))).join(" or ");
+            format!(
+                "{shards} no majority of replicas, without which there are no writes and no rebuild. Start {nodes} \
+                 with its disk. If the disks are permanently lost, run `thalweg admin recover`"
+            )
+        };
+        counts.into_iter().map(|(node, count)| (node, text(count))).collect()
+    }
+
+    /// While a shard moves, a connected host may be a learner, whose vote does not count.
+    fn lacks_majority(&self, shard: &Shard, absent_hosts: usize) -> bool {
+        let following = self.followers.as_ref().and_then(|all| all.get(&shard.group)).map_or(0, |nodes| nodes.len());
+        let lacks_voters = !shard.settled && 2 * following <= shard.replicas.len();
+        let is_led = self.controller_leader.is_some();
+        is_led && 2 * absent_hosts >= shard.hosts().count() && (self.is_unavailable(shard) || lacks_voters)
     }
 
     /// Whether `leader` is newer than the known leader of the group.

@@ -39,6 +39,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a voter has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const BRIEF: SurveyRequest = SurveyRequest { brief: true, caller: None };
 
 /// A controller without a leader, as this node sees it.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +116,7 @@ async fn find_out(node: &Node, leaderless: &watch::Sender<Option<Arc<Leaderless>
     let restored = leaderless.borrow().as_ref().map(|known| known.catalog.clone());
     let catalog = match restored {
         Some(catalog) => catalog,
-        None => recovery::newest(node).await.map(|(catalog, _)| Arc::new(catalog)).unwrap_or_default(),
+        None => recovery::newest(node).await.catalog,
     };
     let facts = facts(node, &catalog).await;
     let is_heard = |(node, heard): (&NodeId, &Heard)| matches!(heard, Heard::Node(_)).then_some(*node);
@@ -125,9 +126,8 @@ async fn find_out(node: &Node, leaderless: &watch::Sender<Option<Arc<Leaderless>
 }
 
 async fn facts(node: &Node, catalog: &Catalog) -> Facts {
-    let brief = SurveyRequest { brief: true };
     let own =
-        Disk { address: node.options.advertised.peer_address.clone(), survey: recovery::survey(node, brief).await };
+        Disk { address: node.options.advertised.peer_address.clone(), survey: recovery::survey(node, BRIEF).await };
     let address = |voter: &NodeId| {
         let stored = || catalog.node(*voter).map(|known| known.peer_address.clone());
         Some((*voter, node.peer_address(*voter).or_else(stored)?))
@@ -138,16 +138,16 @@ async fn facts(node: &Node, catalog: &Catalog) -> Facts {
         voters = identity.members().map(|member| (member.node, member.peer_address.clone())).collect();
     }
     let others = voters.iter().filter(|(voter, _)| **voter != node.id());
-    let heard = join_all(others.map(async |(voter, address)| (*voter, ask(&node.dialer, address, brief).await))).await;
+    let heard = join_all(others.map(async |(voter, address)| (*voter, ask(&node.dialer, address).await))).await;
     Facts { own, cluster_id: node.keeper.cluster_id(), heard: heard.into_iter().collect(), voters }
 }
 
-async fn ask(dialer: &Dialer, address: &str, brief: SurveyRequest) -> Heard {
+async fn ask(dialer: &Dialer, address: &str) -> Heard {
     let mut peer = match dialer.peer(address) {
         Ok(peer) => peer,
         Err(error) => return Heard::Nothing(error.to_string()),
     };
-    match timeout(ANSWER_TIMEOUT, peer.survey(brief)).await {
+    match timeout(ANSWER_TIMEOUT, peer.survey(BRIEF)).await {
         Ok(Ok(answer)) => Heard::Node(Disk { address: address.to_owned(), survey: answer.into_inner() }),
         Ok(Err(status)) => {
             certificate_fault(&status).map_or_else(|| Heard::Nothing(cause(&status)), Heard::WrongCertificate)

@@ -48,6 +48,7 @@ mod profiles;
 mod random;
 mod replicas;
 mod report;
+mod saved_catalog;
 mod services;
 mod start;
 #[cfg(test)]
@@ -66,6 +67,7 @@ pub use options::{Advertised, Options};
 pub use problems::{DetailedProblem, Problem, Problems, Severity, Topic};
 pub use profiles::NodeProfile;
 pub use replicas::{Presence, ReplicaCounts};
+pub use saved_catalog::{CatalogStore, MemoryCatalogStore, load_catalog};
 pub use services::backup::{BackupApi, EarlierBackupCheck};
 pub use services::cluster::ClusterApi;
 pub use services::peer::PeerService;

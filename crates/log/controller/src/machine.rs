@@ -60,7 +60,11 @@ pub(crate) struct CatalogMachine {
     images: watch::Sender<Arc<Catalog>>,
     events: watch::Sender<Arc<EventLog>>,
     expected: Arc<ExpectedAnswers>,
+    on_publish: Option<OnPublish>,
 }
+
+/// Is called with each catalog, whereas a watch may skip some.
+type OnPublish = Box<dyn FnMut(&Catalog) + Send>;
 
 impl CatalogMachine {
     /// An empty catalog that publishes each change to `images`, and each event to `events`.
@@ -77,6 +81,7 @@ impl CatalogMachine {
             images,
             events,
             expected,
+            on_publish: None,
         }
     }
 
@@ -85,7 +90,13 @@ impl CatalogMachine {
         CatalogMachine { expected, ..self }
     }
 
+    /// Also calls `on_publish` with the catalog of the checkpoint and after each change.
+    pub(crate) fn calling(self, on_publish: impl FnMut(&Catalog) + Send + 'static) -> CatalogMachine {
+        CatalogMachine { on_publish: Some(Box::new(on_publish)), ..self }
+    }
+
     fn publish(&mut self) {
+        self.on_publish.iter_mut().for_each(|call| call(&self.catalog));
         self.published = Arc::new(self.catalog.clone());
         self.images.send_replace(self.published.clone());
     }

@@ -18,6 +18,7 @@ use crate::membership::place::Place;
 use crate::membership::recovery::election::ElectionWatch;
 use crate::membership::swap::Sightings;
 use crate::random::Random;
+use crate::saved_catalog::SavedCatalog;
 use crate::{ClusterImage, KeyReports, Options, UsageReports};
 
 /// One node, as the tasks and services of this crate use it.
@@ -25,6 +26,7 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) groups: RaftGroups,
     pub(crate) keeper: Arc<Keeper>,
+    pub(crate) saved_catalog: SavedCatalog,
     /// Where this node starts. At home once its cluster has accepted its address.
     pub(crate) place: Mutex<Place>,
     pub(crate) terms: Terms,

@@ -34,6 +34,7 @@ use crate::membership::place::Place;
 use crate::membership::{Refused, recovery, swap};
 use crate::node::Node;
 use crate::random::Random;
+use crate::saved_catalog::{self, CatalogStore, SavedCatalog};
 use crate::services::forward::{Forwarder, Mutator};
 use crate::services::routing::{self, Watchers};
 use crate::services::{backup, cluster, peer, stream, wait};
@@ -51,6 +52,8 @@ pub struct Parts {
     pub groups: RaftGroups,
     /// Stores the node's identity.
     pub identity: Arc<dyn IdentityStore>,
+    /// Stores the node's copy of the catalog.
+    pub catalog: Arc<dyn CatalogStore>,
     /// Wall-clock time.
     pub clock: Arc<dyn Clock>,
     /// The time by which records are deleted. The server starts to observe it before the controller starts.
@@ -92,6 +95,7 @@ impl Controller {
         let node = Arc::new(Node {
             options,
             keeper,
+            saved_catalog: SavedCatalog::load(parts.catalog),
             place: place.into(),
             election_watch: Default::default(),
             terms,
@@ -133,6 +137,7 @@ impl Controller {
         tasks.spawn(agent::foreign_seeds::run(node.clone(), membership.subscribe(), problems.clone()));
         tasks.spawn(agent::local::run(node.image.clone(), observations));
         tasks.spawn(leaderless::run(forwarder.clone(), leaderless.clone()));
+        tasks.spawn(saved_catalog::run(forwarder.clone(), problems.clone()));
         tasks.spawn(incidents::run(forwarder.clone()));
         tasks.spawn(job_terms::record_events(forwarder.clone()));
         tasks.spawn(swap::watch(node.clone(), problems.clone()));
@@ -214,6 +219,11 @@ impl ControllerHandle {
         self.node.catalog.subscribe()
     }
 
+    /// Watches the id below which the groups are known to the catalog that this node has saved, or has failed to save.
+    pub fn saved_groups_below(&self) -> watch::Receiver<GroupId> {
+        self.node.saved_catalog.groups_below.subscribe()
+    }
+
     /// Resolves once this node may open its replicas, see `membership::introduction`.
     pub fn introduced(&self) -> impl Future<Output = ()> + Send + 'static {
         once_true(self.introduced.subscribe())
@@ -277,8 +287,7 @@ impl ControllerHandle {
         let node = self.node.clone();
         move || {
             let node = node.clone();
-            async move { recovery::newest(&node).await.map(|(catalog, _)| Arc::new(catalog)).unwrap_or_default() }
-                .boxed()
+            async move { recovery::newest(&node).await.catalog }.boxed()
         }
     }
 

@@ -40,6 +40,7 @@ mod read;
 mod recovery;
 mod single_flight;
 mod state_machine;
+mod stored_log;
 #[cfg(test)]
 mod testing;
 mod timing;
@@ -62,5 +63,6 @@ pub use options::{GroupOptions, Options, ReportedClock, Timing};
 pub use read::{CommittedEntry, Page, ReadBarrierError, ReadError};
 pub use recovery::repair::RepairCounts;
 pub use state_machine::{EntryId, Payload, RestoreError, StateMachine, UnknownCommand};
+pub use stored_log::StoredLog;
 pub use thalweg_storage::Fence;
 pub use transport::{CatchUpCounts, Connector, PeerRecord, Run, RunKeeper, TcpConnector, look_up, named_sender};

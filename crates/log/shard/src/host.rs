@@ -7,7 +7,7 @@
 //! ```
 //! Holds: everything is level-triggered, so a lost or repeated call of [`ShardHost::apply_specs`] does no
 //! harm. An idle replica has no timer, because the node's one sweep wakes those that need it. A replica
-//! that the catalog does not list is deleted from the disk, whether it runs or not.
+//! that the catalog does not list is deleted from the disk, whether it runs or not, unless a recovery has set it aside.
 
 mod capacity;
 mod duties;
@@ -18,7 +18,7 @@ mod supervisor;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt;
 use imbl::OrdMap;
@@ -56,6 +56,8 @@ pub(crate) struct Host {
     held: Mutex<BTreeSet<GroupId>>,
     /// Groups that were found on disk and that reconciling has yet to check.
     found: Mutex<Vec<GroupId>>,
+    /// See [`ShardHost::open_only_below`].
+    opens_below: OnceLock<watch::Receiver<GroupId>>,
     /// The logs of shards that are being restored.
     pub(crate) loads: Loads,
     /// The latest observations of the supervisors, which are published together.
@@ -90,6 +92,7 @@ impl ShardHost {
             slots: Mutex::default(),
             held: Mutex::default(),
             found: Mutex::default(),
+            opens_below: OnceLock::new(),
             loads: Loads::default(),
             observed: Mutex::default(),
             observed_changed: Notify::new(),
@@ -118,6 +121,12 @@ impl ShardHost {
         F: Future<Output = Vec<ReplicaSpec>> + Send + 'static,
     {
         self.0.tasks.lock().push(tokio::spawn(sweep::trim(self.0.clone(), confirm)));
+    }
+
+    /// Lets a group wait to be opened until its id is below `limit`, which rises as the node saves the catalog. A recovery then
+    /// finds the stream and the shard of every replica on the same disk.
+    pub fn open_only_below(&self, limit: watch::Receiver<GroupId>) {
+        self.0.opens_below.get_or_init(|| limit);
     }
 
     /// The clock by which records expire.

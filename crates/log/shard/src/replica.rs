@@ -10,6 +10,7 @@
 pub(crate) mod allowance;
 pub(crate) mod commit;
 pub(crate) mod compaction;
+pub(crate) mod extract;
 pub(crate) mod heavy_keys;
 pub(crate) mod machine;
 pub(crate) mod placement;
@@ -147,7 +148,7 @@ impl Replica {
 
     /// Applies everything in the log to `machine`, also entries that may not be committed.
     pub(crate) async fn replay(&self, machine: Box<dyn StateMachine>) -> Result<(), OpenError> {
-        self.groups.replay(self.spec().group, machine).await
+        self.groups.stored_log(self.spec().group).replay(machine).await
     }
 
     /// Appends one batch and waits until it is durable on a majority, at most `timeout`.

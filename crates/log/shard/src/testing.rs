@@ -23,6 +23,8 @@ pub(crate) fn spec(group: u64) -> ReplicaSpec {
         preferred_leader: Some(NodeId(1)),
         writable: true,
         seal: None,
+        is_sealed_by_recovery: false,
+        continuation: None,
         closed: false,
         children: Vec::new(),
         ending: None,

@@ -69,6 +69,12 @@ impl NodeLog {
         self.shared.all_groups().iter().filter(|group| exists(group)).map(|group| group.id).collect()
     }
 
+    /// The logs of all groups in memory, including destroyed ones, whose votes stay.
+    pub fn known_groups(&self) -> impl Iterator<Item = GroupLog> {
+        let log = |group| GroupLog::new(self.shared.clone(), group, self.threads.clone());
+        self.shared.all_groups().into_iter().map(log)
+    }
+
     /// The number of groups in memory. A destroyed group counts, because its vote stays.
     pub fn known_group_count(&self) -> usize {
         self.shared.groups.read().len()

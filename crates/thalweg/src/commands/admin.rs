@@ -1,12 +1,14 @@
 //! `thalweg admin`: nodes, leaders, events and access keys.
 //!
 //! Access keys are in [`access_key`], drains in [`drain`], and the events of the cluster in [`events`]. [`recover`]
-//! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks.
+//! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks. [`extract`] reads
+//! the records that a recovery could not use.
 
 mod balancing;
 mod drain;
 pub(crate) mod encryption;
 mod events;
+mod extract;
 mod recover;
 mod remove;
 pub(crate) mod replicas;
@@ -49,8 +51,12 @@ pub(crate) enum AdminCommand {
     /// List and reconcile replicas that disagree, and acknowledge repaired gaps
     #[command(subcommand)]
     Replicas(replicas::ReplicasCommand),
-    /// Recover the cluster after the permanent loss of a majority of its nodes
+    /// Recover the cluster, or single shards, after the permanent loss of a majority of their nodes
     Recover(recover::RecoverArgs),
+    /// List the replicas in the data directory of a stopped node, or print the records of one
+    Extract(extract::ExtractArgs),
+    /// Delete the replicas that a recovery has set aside, with their records
+    DiscardSetAside(recover::DiscardArgs),
     /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
     RolledBack(rolled_back::RolledBackArgs),
     /// Resume the deliveries and triggers that the cluster has suspended (held), for example after the whole cluster
@@ -142,6 +148,8 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Remove(args) => remove::run(args).await,
         AdminCommand::Replicas(command) => replicas::run(command).await,
         AdminCommand::Recover(args) => recover::run(args).await,
+        AdminCommand::Extract(args) => extract::run(args).await,
+        AdminCommand::DiscardSetAside(args) => recover::discard_set_aside(args).await,
         AdminCommand::RolledBack(args) => rolled_back::run(args).await,
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,
         AdminCommand::TakeOver(args) => take_over::run(args).await,

@@ -1,8 +1,8 @@
 //! Seals the secrets in a data directory with keys that are not part of it.
 //!
 //! ```text
-//!   sealing_key_file ───┬─ seals ──► `sealed-key`: the data key ── seals ──► the controller's log, the catalog of a
-//!   one key a line,     │                                                    recovery in `identity.json`
+//!   sealing_key_file ───┬─ seals ──► `sealed-key`: the data key ── seals ──► the controller's log, `catalog`, and the
+//!   one key a line,     │                                                    catalog of a recovery in `identity.json`
 //!   the newest is last  └─ seals ──► the secret in `operator-credentials`
 //! ```
 //! The data key is drawn when a node begins to seal, and stays. So another key costs one start, and whether a key fits
@@ -25,7 +25,7 @@ use thalweg_wal::Disk;
 
 use crate::Config;
 use crate::data::identity::replace_file;
-pub(crate) use begin::{at_start, begin_when_understood};
+pub(crate) use begin::{at_start, begin_when_understood, then_seal_catalog};
 pub(crate) use key_watch::watch_key;
 
 /// The data key's file in the data directory.
@@ -111,7 +111,11 @@ pub fn check_sealing(config: &Config) -> Result<Sealed, SealingError> {
 
 /// The data key of a node with a `sealing_key_file`. If it has none yet, `drawn` becomes its data key. Only the process
 /// that has locked the data directory may call this.
-fn data_key(config: &Config, disk: &dyn Disk, drawn: Option<&DataKey>) -> Result<Option<SealingKey>, SealingError> {
+pub(super) fn data_key(
+    config: &Config,
+    disk: &dyn Disk,
+    drawn: Option<&DataKey>,
+) -> Result<Option<SealingKey>, SealingError> {
     let (dir, keys) = (&config.data_dir, keys_of(config)?);
     let kept = kept(dir, keys.as_ref())?;
     let Some(keys) = keys else { return Ok(None) };

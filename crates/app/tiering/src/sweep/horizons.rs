@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use thalweg_backup::tiered::{Listed, ShardKey};
 use thalweg_catalog::{Catalog, StreamStatus};
+use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{ShardId, StreamId, UnixMillis, crc32c};
+
+const LOST_STREAM_RETENTION_MS: u64 = RETENTION_HOURS_MAX as u64 * 3_600_000;
 
 /// For each shard, the log index below which its records have expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,11 +20,15 @@ pub(super) struct Horizons(BTreeMap<ShardKey, u64>);
 pub(super) fn has_expired(listed: &Listed, horizon: Option<u64>, catalog: &Catalog, now: UnixMillis) -> bool {
     let (stream, shard) = listed.shard;
     match catalog.stream_by_id(stream).filter(|stream| stream.status != StreamStatus::Deleting) {
+        // The objects of a stream that a recovery has lost may be its last copy, and its retention is unknown.
+        None if catalog.stream_by_id(stream).is_none() && catalog.may_have_lost_stream(stream) => {
+            listed.object.arrived <= now.minus_ms(LOST_STREAM_RETENTION_MS)
+        }
         None => true,
         Some(stream) if stream.shards.get(shard).is_some() => {
             horizon.is_some_and(|horizon| listed.object.next <= horizon)
         }
-        // A recovery deletes a shard that has lost all replicas. Its objects are the last copy, and stay for their retention.
+        // A recovery may have lost the shard. Its objects are then the last copy, and stay for their retention.
         Some(stream) => listed.object.arrived <= stream.trim_horizon(now),
     }
 }

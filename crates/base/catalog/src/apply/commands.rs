@@ -81,6 +81,7 @@ impl Command {
             Command::EndLoading { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::BeginRollback { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Rollback),
             Command::EndRollback { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
+            Command::ChangeRecovery { .. } => (FeatureLevel::RECOVERY, CatalogGrowth::Nothing),
             Command::ChangeBackupSchedule { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
             Command::ChangeOwnership { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeStandby { change, .. } => match &**change {
@@ -331,6 +332,7 @@ impl Command {
             Command::BeginRollback { offset_gap, .. } => {
                 Some(EventKind::RolledBack { shards: after.stale_shards().count() as u32, offset_gap: *offset_gap })
             }
+            Command::ChangeRecovery { change, .. } => change.event(before),
             Command::EndRollback { .. } => Some(EventKind::RollbackCompleted),
             Command::FlipReshard { reshard, .. } => flipped(before, after, *reshard),
             Command::AbortReshard { reshard } => given_up(before, *reshard),
@@ -447,6 +449,7 @@ impl Catalog {
                 }
                 self.plan_reshard(stream, kind, *cause, placement, *now)
             }
+            Command::ChangeRecovery { change, now } => self.change_recovery(change, *now),
             Command::SealParents { reshard } => self.seal_parents(*reshard),
             Command::InheritOffsets { stream, id, inherited } => self.inherit_offsets(stream, *id, inherited),
             Command::CreateKafkaGroup { stream, group, creator, now } => {

@@ -5,7 +5,7 @@
 //!
 //! [`commands`] lists all commands, with what each does and needs. There is one file for each subject: [`cluster`],
 //! [`nodes`], [`streams`], [`reshards`], [`scaling`], [`restores`], [`rollback`], [`replicas`], [`settings`], [`consumers`],
-//! [`groups`], [`account`]. What a recovery changes without a command is in [`recovery`].
+//! [`groups`], [`account`], [`recovery`].
 
 mod account;
 mod ancestors;
@@ -35,7 +35,7 @@ mod transactions;
 
 use std::sync::Arc;
 
-pub use recovery::{Losses, Survivors};
+pub use recovery::NewController;
 use serde::{Deserialize, Serialize};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis};
 

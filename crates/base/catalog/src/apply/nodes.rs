@@ -16,6 +16,7 @@ impl Catalog {
             Some(known) if known.incarnation != given.incarnation => {
                 return Err(Refusal::NodeIncarnation { node: id });
             }
+            Some(known) if known.is_excluded => return Err(Refusal::NodeExcluded { node: id }),
             Some(known) => known.registered_again(given),
         };
         if self.nodes.get(&id) == Some(&node) {
@@ -27,6 +28,9 @@ impl Catalog {
 
     pub(super) fn change_node(&mut self, id: NodeId, change: NodeChange, now: UnixMillis) -> Outcome {
         let node = self.nodes.get_mut(&id).ok_or(Refusal::NodeUnknown { node: id })?;
+        if node.is_excluded && matches!(change, NodeChange::MarkAlive | NodeChange::Undrain) {
+            return Err(Refusal::NodeExcluded { node: id });
+        }
         let refusal = Refusal::NodeChange { node: id, state: node.state, change };
         let state = node.state.after(change, now).ok_or(refusal)?;
         if state == node.state {

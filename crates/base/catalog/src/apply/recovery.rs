@@ -1,239 +1,178 @@
-//! The catalog with which the survivors continue after a majority of the nodes is lost for good.
+//! Applies the steps of a [recovery](crate::recovery), and derives the catalog of a recovered controller.
 //!
-//! ```text
-//!   a shard whose replicas                 becomes
-//!   survive in their majority              what it was
-//!   survive in a minority                  closed: it keeps the records of its most complete replica, and a new
-//!                                          shard takes its range
-//!   are all lost                           deleted; a new shard takes its range
-//! ```
-//! The lost nodes may have acknowledged records that no survivor has. If a shard went on after such a loss, it
-//! would give their sequence numbers to other records. So it takes no record any more. The numbers of the shard
-//! that takes its range begin with its creation time, and are above all that the old one can have given.
-//!
-//! Holds: this is no command, because there is no group that could agree on one. Ids that the lost nodes may have
-//! given out since are skipped.
+//! Holds: the recovery of the controller is no command, because there is no group that could agree on one. It skips the ids
+//! that the lost nodes may have given out, and assumes that they have completed every running reshard.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use thalweg_types::{GroupId, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
-use super::reshards::successors;
 use crate::history_ids::first_shard_id;
+use crate::recovery::IDS_SKIPPED;
 use crate::revisions::summary::Summary;
 use crate::{
-    Catalog, FeatureLevel, FormerCluster, Node, NodeChange, NodeState, Refusal, Reshard, ReshardId, ReshardPhase,
-    Shard, ShardOffsets, ShardState, Stream, StreamStatus, placement,
+    Applied, Catalog, FeatureLevel, FormerCluster, NodeChange, NodeState, Outcome, RecoveryChange, RecoveryPlan,
+    Refusal, ReshardId, Shard, ShardLoss, ShardRecovery, Survivors,
 };
 
-/// More revisions, groups, streams and reshards than the lost nodes can have created without the survivors.
-const IDS_SKIPPED: u64 = 1 << 20;
-
-/// What is left of a cluster.
+/// The controller with which the survivors continue.
 #[derive(Clone, Debug)]
-pub struct Survivors {
+pub struct NewController {
+    /// The id that the survivors have now. It differs from the catalog's if they have not saved a catalog since an earlier
+    /// recovery.
+    pub former_id: String,
     /// The id under which the cluster continues, so that a lost node that returns is recognised.
     pub cluster_id: String,
-    /// The node that becomes the only voter of the controller.
+    /// The node that becomes the only voter.
     pub founder: NodeId,
-    /// All surviving nodes.
-    pub nodes: BTreeSet<NodeId>,
-    /// The survivors that have a replica of a group, the one with the most complete log first.
-    pub holders: BTreeMap<GroupId, Vec<NodeId>>,
-    /// Those of them whose replica is fenced, so that it helps to elect no leader.
-    pub fenced: BTreeMap<GroupId, BTreeSet<NodeId>>,
     /// The founder's clock.
     pub now: UnixMillis,
 }
 
-impl Survivors {
-    /// The nodes of `catalog` that are not among the survivors, without removed ones.
-    pub fn lost_nodes(&self, catalog: &Catalog) -> Vec<NodeId> {
-        let lost = |node: &&Node| node.state != NodeState::Removed && !self.nodes.contains(&node.id);
-        catalog.nodes().filter(lost).map(|node| node.id).collect()
-    }
-}
-
-/// What a recovery gives up.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Losses {
-    /// Shards without a surviving replica: their records are lost.
-    pub lost: Vec<(StreamName, ShardId)>,
-    /// Shards that lost the majority of their replicas, or in which most are fenced: their newest records may be lost.
-    pub uncertain: Vec<(StreamName, ShardId)>,
-}
-
 impl Catalog {
-    /// The catalog with which the survivors continue, and what is lost.
-    pub fn recovered(&self, survivors: &Survivors) -> Result<(Catalog, Losses), Refusal> {
-        let (mut next, mut losses) = (self.clone(), Losses::default());
-        next.skip_ids();
-        next.feature_level = next.feature_level.max(FeatureLevel::NAMED_PEERS);
-        next.controller_voters = vec![survivors.founder];
-        if let Some(cluster) = &mut next.cluster {
-            let id = std::mem::replace(&mut cluster.id, survivors.cluster_id.clone());
-            cluster.former.push(FormerCluster { id, lost_nodes: survivors.lost_nodes(self) });
+    /// The catalog with which the survivors continue, and the plan that it carries out.
+    pub fn recovered(&self, new: &NewController, survivors: &Survivors) -> Result<(Catalog, RecoveryPlan), Refusal> {
+        let plan = self.plan_cluster_recovery(survivors);
+        let mut next = self.clone();
+        next.rename_cluster(new, &plan.lost_nodes);
+        next.skip_ids(new.now)?;
+        next.feature_level = next.feature_level.max(FeatureLevel::RECOVERY);
+        next.controller_voters = vec![new.founder];
+        for node in &survivors.nodes {
+            next.change_node(*node, NodeChange::MarkAlive, new.now)?;
         }
-        next.mark_lost_nodes(survivors);
-        next.end_reshards(survivors.now)?;
-        let names: Vec<StreamName> = next.streams.by_name().keys().cloned().collect();
-        for name in &names {
-            let has_clock_ids = next.feature_level >= FeatureLevel::OWNERSHIP;
-            let stream = next.stream_mut(name)?;
-            if has_clock_ids {
-                stream.next_shard = first_shard_id(stream.next_shard, survivors.now);
-            } else {
-                stream.skip_shard_ids();
+        next.recover(&plan, new.now)?;
+        for reshard in self.reshards() {
+            next.seal_parents(reshard.id)?;
+        }
+        let continued = BTreeSet::from_iter(plan.shards.iter().map(|shard| shard.group));
+        for (_, shard) in self.recoverable_shards().filter(|(_, shard)| !continued.contains(&shard.group)) {
+            next.adopt_voters(shard.group, survivors)?;
+        }
+        next.revision += 1;
+        next.summary = Summary::of(&next);
+        Ok((next, plan))
+    }
+
+    pub(super) fn change_recovery(&mut self, change: &RecoveryChange, now: UnixMillis) -> Outcome {
+        match change {
+            RecoveryChange::Recover(plan) => self.recover(plan, now),
+            RecoveryChange::NoteSealed(group) => match self.shard_of_group(*group) {
+                Some((stream, shard)) if self.expects_no_seal(stream, shard) => self.seal_for_good(*group),
+                _ => Ok(Applied::Unchanged),
+            },
+            RecoveryChange::DiscardSetAside if self.set_aside.is_empty() => Ok(Applied::Unchanged),
+            RecoveryChange::DiscardSetAside => {
+                self.set_aside = Default::default();
+                Ok(Applied::Changed)
             }
         }
-        next.summary = Summary::of(&next);
-        for name in names {
-            next.recover_stream(&name, survivors, &mut losses)?;
+    }
+
+    fn recover(&mut self, plan: &RecoveryPlan, now: UnixMillis) -> Outcome {
+        let is_usable = |host: &NodeId| self.node(*host).is_some_and(|node| !node.is_gone());
+        let is_unchanged = |planned: &ShardRecovery| {
+            let shard = self.shard_of_group(planned.group).map(|(_, shard)| (shard.state, shard.placement));
+            shard == Some((planned.state, planned.placement))
+                && !planned.hosts.is_empty()
+                && planned.hosts.iter().all(is_usable)
+        };
+        if !plan.shards.iter().all(is_unchanged) {
+            return Err(Refusal::RecoveryOutdated);
         }
-        Ok((next, losses))
+        for lost in &plan.lost_nodes {
+            if let Some(node) = self.nodes.get_mut(lost).filter(|node| node.state != NodeState::Removed) {
+                // A dead node that is drained is given up even by a shard whose replicas disagree.
+                node.state = NodeState::Dead { since: now, draining: true };
+                node.is_excluded = true;
+            }
+        }
+        self.set_aside.extend(plan.set_aside.iter().copied());
+        for shard in &plan.shards {
+            self.continue_shard(shard, plan.term)?;
+        }
+        Ok(Applied::Changed)
     }
 
-    /// The shards whose groups continue with the replica of `node` alone.
-    pub fn recovered_on(&self, node: NodeId) -> Vec<GroupId> {
-        let is_here = |shard: &&Shard| shard.recovered_on == Some(node);
-        self.shards().map(|(_, shard)| shard).filter(is_here).map(|shard| shard.group).collect()
+    fn continue_shard(&mut self, planned: &ShardRecovery, term: u64) -> Outcome {
+        let Some((stream, _)) = self.shard_of_group(planned.group) else { return Ok(Applied::Unchanged) };
+        // Lease tables have no sequence numbers, so their shard stays open.
+        let must_end = planned.loss != ShardLoss::None && !stream.name.is_internal();
+        let (replicas, previous) = planned.hosts.split_at(planned.hosts.len().min(stream.replication as usize));
+        let placement = self.revision + 1;
+        self.change_shard(planned.group, |shard| {
+            shard.replicas = replicas.to_vec();
+            shard.previous = previous.to_vec();
+            shard.settled = false;
+            shard.placement = placement;
+            shard.recovered_on = replicas.first().copied();
+            shard.recovery_term = term;
+        })?;
+        if must_end { self.seal_for_good(planned.group) } else { Ok(Applied::Changed) }
     }
 
-    fn skip_ids(&mut self) {
+    /// Lets a shard accept no more records. The children of its running reshard would continue its offsets, so they are
+    /// sealed too, and the reshard can no longer be aborted in favour of the parent.
+    fn seal_for_good(&mut self, group: GroupId) -> Outcome {
+        let Some((stream, shard)) = self.shard_of_group(group) else { return Ok(Applied::Unchanged) };
+        let running = self.reshard_of(stream, shard.id).and_then(|id| self.reshard(id));
+        let reshard = running.filter(|reshard| reshard.parents.contains(&shard.id));
+        let children = reshard.iter().flat_map(|it| &it.children).filter_map(|id| stream.shards.get(*id));
+        let groups = Vec::from_iter(children.map(|child| child.group).chain([group]));
+        if let Some(reshard) = reshard.map(|reshard| reshard.id) {
+            self.seal_parents(reshard)?;
+        }
+        for group in groups {
+            self.change_shard(group, |shard| shard.is_sealed_by_recovery = true)?;
+        }
+        Ok(Applied::Changed)
+    }
+
+    /// Lets a shard that can elect a leader keep the voters of its log, which may be newer than those of the catalog. Its
+    /// log may also contain a newer placement, which no leader would go back from.
+    fn adopt_voters(&mut self, group: GroupId, survivors: &Survivors) -> Outcome {
+        let surviving = survivors.of(group);
+        let is_known = |node: &&NodeId| self.node(**node).is_some_and(|node| node.state != NodeState::Removed);
+        let voters = Vec::from_iter(surviving.voters().last().into_iter().flatten().filter(is_known).copied());
+        let placement = self.revision + 1;
+        self.change_shard(group, |shard| {
+            let is_listed = |node: &NodeId| shard.hosts().any(|host| host == *node);
+            if !(voters.iter().all(is_listed) && surviving.nodes().all(|node| is_listed(&node))) {
+                shard.previous = surviving.nodes().filter(|node| !voters.contains(node)).collect();
+                shard.replicas = voters;
+                shard.settled = false;
+            }
+            shard.placement = placement;
+        })
+    }
+
+    /// Changes a shard, apart from its state and its range.
+    fn change_shard(&mut self, group: GroupId, change: impl FnOnce(&mut Shard)) -> Outcome {
+        let place: Option<(StreamName, ShardId)> = self.groups().get(&group).cloned();
+        let Some((name, id)) = place else { return Ok(Applied::Unchanged) };
+        self.stream_mut(&name)?.shards.replace_hosts(id, change);
+        Ok(Applied::Changed)
+    }
+
+    fn rename_cluster(&mut self, new: &NewController, lost_nodes: &[NodeId]) {
+        let first_unknown_stream = Some(self.next_stream);
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut ids = vec![std::mem::replace(&mut cluster.id, new.cluster_id.clone()), new.former_id.clone()];
+        ids.dedup();
+        let former = |id| FormerCluster { id, lost_nodes: lost_nodes.to_vec(), first_unknown_stream };
+        cluster.former.extend(ids.into_iter().map(former));
+    }
+
+    fn skip_ids(&mut self, now: UnixMillis) -> Result<(), Refusal> {
         self.revision += IDS_SKIPPED;
         self.next_stream = StreamId(self.next_stream.0 + IDS_SKIPPED);
         self.next_group = GroupId(self.next_group.0 + IDS_SKIPPED);
         self.next_reshard = ReshardId(self.next_reshard.0 + IDS_SKIPPED);
-    }
-
-    fn mark_lost_nodes(&mut self, survivors: &Survivors) {
-        let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
-        for id in ids {
-            let survives = survivors.nodes.contains(&id);
-            let change = if survives { NodeChange::MarkAlive } else { NodeChange::MarkDead };
-            if let Some(node) = self.nodes.get_mut(&id) {
-                node.state = node.state.after(change, survivors.now).unwrap_or(node.state);
-            }
-        }
-    }
-
-    /// Ends all splits and merges. The children of a reshard that was sealing its parents may have records already,
-    /// because the lost nodes may have opened them.
-    fn end_reshards(&mut self, now: UnixMillis) -> Result<(), Refusal> {
-        for reshard in std::mem::take(&mut self.reshards).values() {
-            let stream = self.stream_mut(&reshard.stream)?;
-            match reshard.phase {
-                ReshardPhase::Opening => {
-                    stream.shards.edit(|by_id| reshard.children.iter().for_each(|child| drop(by_id.remove(child))));
-                }
-                ReshardPhase::Sealing => flip(stream, reshard, now),
-            }
-            stream.reshards.clear();
-            stream.refresh_status();
+        let names: Vec<StreamName> = self.streams.by_name().keys().cloned().collect();
+        for name in &names {
+            let stream = self.stream_mut(name)?;
+            stream.next_shard = first_shard_id(stream.next_shard, now);
         }
         Ok(())
     }
-
-    fn recover_stream(&mut self, name: &StreamName, survivors: &Survivors, losses: &mut Losses) -> Result<(), Refusal> {
-        let (before, stream) = (self.clone(), self.known_stream(name)?.clone());
-        // An unfinished restore has its records in the backup, and can be begun again.
-        if stream.status == StreamStatus::Deleting || stream.loading.is_some() {
-            return Ok(());
-        }
-        let broken: Vec<Shard> = stream.shards.iter().filter(|shard| !survives(shard, survivors)).cloned().collect();
-        if broken.is_empty() {
-            return Ok(());
-        }
-        // Lease tables have no sequence numbers, so their shard stays open if a replica is left.
-        let is_held = |shard: &Shard| survivors.holders.get(&shard.group).is_some_and(|holders| !holders.is_empty());
-        let stays_open = |shard: &Shard| name.is_internal() && is_held(shard);
-        let mut replaced: Vec<&Shard> =
-            broken.iter().filter(|shard| shard.closed_at().is_none() && !stays_open(shard)).collect();
-        replaced.sort_by_key(|shard| shard.range.start());
-        let sets = placement::place(self, replaced.len(), stream.replication, stream.id.0);
-        let at = |parent: &Shard| survivors.now.max(parent.opened_at);
-        let successors = successors(&stream, &replaced, &sets, self.next_group, None, at);
-        self.next_group = GroupId(self.next_group.0 + successors.len() as u64);
-        let revision = self.revision;
-        let stream = self.stream_mut(name)?;
-        stream.next_shard = ShardId(stream.next_shard.0 + successors.len() as u32);
-        stream.shards.edit(|by_id| {
-            by_id.extend(successors.into_iter().map(|shard| (shard.id, Arc::new(shard))));
-            for shard in &broken {
-                let holders = survivors.holders.get(&shard.group).map_or(&[][..], Vec::as_slice);
-                let place = (name.clone(), shard.id);
-                match holders.first() {
-                    Some(_) => {
-                        losses.uncertain.push(place);
-                        let closed = continued(shard, holders, revision, survivors.now);
-                        let state = if stays_open(shard) { ShardState::Open } else { closed.state };
-                        by_id.insert(shard.id, Arc::new(Shard { state, ..closed }));
-                    }
-                    None => {
-                        losses.lost.extend(shard.is_visible().then_some(place));
-                        by_id.remove(&shard.id);
-                    }
-                }
-            }
-        });
-        // It opens again like a restored stream: when all its groups have a leader, and the closed ones are sealed.
-        stream.scaling = None;
-        stream.status = StreamStatus::Creating;
-        self.summary = Summary::after(&before, self);
-        Ok(())
-    }
-}
-
-/// Whether the group can go on by itself. While its voters change, it may need a majority of the old ones or of the
-/// new ones, and the catalog does not know of which.
-fn survives(shard: &Shard, survivors: &Survivors) -> bool {
-    let is_fenced = |host: &NodeId| survivors.fenced.get(&shard.group).is_some_and(|fenced| fenced.contains(host));
-    let lost = shard.hosts().filter(|host| !survivors.nodes.contains(host) || is_fenced(host)).count();
-    if shard.settled { lost * 2 < shard.replicas.len() } else { lost == 0 }
-}
-
-/// The shard, closed, with the most complete of its replicas as the only voter. The others follow it, unless they may
-/// still have a majority of their own.
-fn continued(shard: &Shard, holders: &[NodeId], placement: u64, now: UnixMillis) -> Shard {
-    let closed = ShardState::Closed {
-        ending: SequenceNumber::shard_end(shard.created_at, shard.id),
-        at: now.max(shard.opened_at),
-    };
-    let wanted = |holder: &&NodeId| shard.replicas.contains(holder) || Some(*holder) == holders.first();
-    let followers = if shard.settled { holders.len() } else { 1 };
-    Shard {
-        state: if shard.closed_at().is_some() { shard.state } else { closed },
-        replicas: holders.iter().filter(wanted).take(followers).copied().collect(),
-        previous: Vec::new(),
-        settled: false,
-        placement,
-        recovered_on: holders.first().copied(),
-        ..shard.clone()
-    }
-}
-
-/// Closes the parents of a reshard and opens its children.
-fn flip(stream: &mut Stream, reshard: &Reshard, now: UnixMillis) {
-    let parents = reshard.parents.iter().filter_map(|id| stream.shards.get(*id));
-    let at = parents.map(|parent| parent.opened_at).fold(now, UnixMillis::max);
-    // The ends of the parents may not be known. The children go on from a floor, which is above any end.
-    let child = reshard.children.first().and_then(|id| stream.shards.get(*id));
-    let floor = child.map_or(0, |child| ShardOffsets::after_loss(stream, child.offsets.layout, at, None).floor);
-    stream.shards.edit(|by_id| {
-        for id in &reshard.parents {
-            if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {
-                let ending = SequenceNumber::shard_end(shard.created_at, shard.id);
-                shard.state = ShardState::Closed { ending, at };
-            }
-        }
-        for id in &reshard.children {
-            if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {
-                (shard.state, shard.opened_at) = (ShardState::Open, at);
-                if shard.offsets.inherited.is_empty() {
-                    shard.offsets.floor = floor;
-                }
-            }
-        }
-    });
 }

@@ -55,6 +55,9 @@ impl Catalog {
         self.stream_mut(name)?.shards.replace_hosts(id, |shard| {
             shard.previous.clear();
             shard.settled = true;
+            if std::mem::take(&mut shard.recovery_term) > 0 {
+                shard.recovered_on = None;
+            }
         });
         Ok(Applied::Changed)
     }

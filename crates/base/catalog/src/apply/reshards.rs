@@ -32,8 +32,9 @@ impl Catalog {
         let id = self.next_reshard;
         let children = match *kind {
             ReshardKind::Replace { shard } if cause != ReshardCause::Scaling => {
-                let offset_gap = self.rollback().and_then(|rollback| rollback.offset_gap);
-                successors(stream, &[known_shard(stream, shard)?], placement, self.next_group, offset_gap, |_| now)
+                let parent = known_shard(stream, shard)?;
+                let offset_gap = self.rollback().filter(|_| !parent.is_sealed_by_recovery).and_then(|it| it.offset_gap);
+                successors(stream, &[parent], placement, self.next_group, offset_gap, |_| now)
             }
             ReshardKind::Split { .. } | ReshardKind::Merge { .. } | ReshardKind::Replace { .. } => {
                 children(stream, kind, &ranges, placement, self.next_group, now)
@@ -321,6 +322,8 @@ fn child(
         settled: true,
         placement: 0,
         recovered_on: None,
+        recovery_term: 0,
+        is_sealed_by_recovery: false,
         initial_members: members.to_vec(),
         created_at: whole_second(UnixMillis(at.0.max(earliest))),
         opened_at: at,
@@ -344,7 +347,7 @@ fn closed_parents(
         let fits = |ending: &SequenceNumber| *ending >= parent.starting() && above.is_none_or(|child| *ending < child);
         let refusal = Refusal::ReshardEnding { reshard: reshard.id, shard: parent.id };
         let ending = given.filter(fits).ok_or(refusal)?;
-        // Consumers may have checkpoints of records that a rollback has lost. Those must be within the shard.
+        // Consumers may have checkpoints of records that a rollback or a recovery has lost. Those must be within the shard.
         let is_stale = catalog.is_stale(stream, parent);
         let ending = if is_stale { SequenceNumber::shard_end(parent.created_at, parent.id) } else { ending };
         Ok(Shard { state: ShardState::Closed { ending, at }, ..parent.clone() })

@@ -54,6 +54,8 @@ impl Catalog {
             settled: true,
             placement: 0,
             recovered_on: None,
+            recovery_term: 0,
+            is_sealed_by_recovery: false,
             initial_members: members.clone(),
             created_at: whole_second(now),
             opened_at: now,

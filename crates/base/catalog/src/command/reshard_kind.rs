@@ -56,6 +56,6 @@ pub enum ReshardCause {
     Scaling,
     /// The cluster, because of the traffic of an on-demand stream. Several may run at the same time.
     OnDemand(ScalingReason),
-    /// A rollback of all disks. Several replacements may run at the same time.
+    /// A rollback of all disks, or a recovery. Several replacements may run at the same time.
     Rollback,
 }

@@ -28,6 +28,12 @@ pub enum EventKind {
     NodeRemoved { node: NodeId },
     /// The cluster continues without a majority of its nodes, because an operator gave them up.
     ClusterRecovered { founder: NodeId, lost_nodes: Vec<NodeId>, shards_lost: u32, shards_uncertain: u32 },
+    /// Shards continue without the majority of their replicas, because an operator gave up these nodes.
+    ShardsRecovered { lost_nodes: Vec<NodeId>, shards: u32, shards_lost: u32, shards_uncertain: u32 },
+    /// An open shard was sealed by a reshard that a recovery has lost, so it is being replaced.
+    SealedShardFound { stream: StreamName, shard: ShardId },
+    /// An operator has discarded the replicas that recoveries had set aside.
+    SetAsideDiscarded { replicas: u32 },
     /// An operator has confirmed that all disks were rolled back to a snapshot, so these shards are being replaced.
     RolledBack { shards: u32, offset_gap: Option<u64> },
     /// All of those shards are closed, and their children are open.
@@ -133,6 +139,9 @@ impl EventKind {
             EventKind::NodeEmptied { .. } => "node_emptied",
             EventKind::NodeRemoved { .. } => "node_removed",
             EventKind::ClusterRecovered { .. } => "cluster_recovered",
+            EventKind::ShardsRecovered { .. } => "shards_recovered",
+            EventKind::SealedShardFound { .. } => "sealed_shard_found",
+            EventKind::SetAsideDiscarded { .. } => "set_aside_discarded",
             EventKind::RolledBack { .. } => "rolled_back",
             EventKind::RollbackCompleted => "rollback_completed",
             EventKind::FeatureLevelRaised { .. } => "feature_level_raised",
@@ -182,6 +191,7 @@ impl EventKind {
             | EventKind::StreamNoted { stream, .. }
             | EventKind::Resharded { stream, .. }
             | EventKind::ReshardGivenUp { stream, .. }
+            | EventKind::SealedShardFound { stream, .. }
             | EventKind::ScalingStarted { stream, .. }
             | EventKind::ScalingEnded { stream, .. }
             | EventKind::ConsumerRegistered { stream, .. }
@@ -231,7 +241,10 @@ impl EventKind {
             EventKind::NodeDraining { node } => format!("node {node} is being drained"),
             EventKind::NodeInService { node } => format!("node {node} is back in service"),
             EventKind::NodeDead { node, replicas } => {
-                format!("node {node} is dead; its {replicas} replicas are being rebuilt on other nodes")
+                format!(
+                    "node {node} is dead; its {replicas} replicas are being rebuilt on other nodes if their shards \
+                     still have a majority"
+                )
             }
             EventKind::NodeReturned { node } => format!("node {node} was dead and has returned"),
             EventKind::NodeEmptied { node, dead: true } => {
@@ -245,6 +258,15 @@ impl EventKind {
                 counted(*shards_lost),
                 counted(*shards_uncertain)
             ),
+            EventKind::ShardsRecovered { lost_nodes, shards, shards_lost, shards_uncertain } => format!(
+                "recovered {}{}: {shards_lost} lost, {shards_uncertain} possibly missing the newest records",
+                counted(*shards),
+                if lost_nodes.is_empty() { String::new() } else { format!(" without nodes {}", listed(lost_nodes)) },
+            ),
+            EventKind::SealedShardFound { shard, .. } => format!("replacing {shard}, whose log is already sealed"),
+            EventKind::SetAsideDiscarded { replicas } => {
+                format!("discarded {replicas} replicas that a recovery had set aside")
+            }
             EventKind::RolledBack { shards, offset_gap } => {
                 let gap = offset_gap.map(|gap| format!(", with a gap of {gap} offsets in topics")).unwrap_or_default();
                 format!("replacing {}{gap}", counted(*shards))
@@ -340,6 +362,10 @@ impl EventKind {
             },
             EventKind::RolledBack { .. } => {
                 "an operator confirmed that all disks were rolled back to a snapshot".to_owned()
+            }
+            EventKind::ShardsRecovered { .. } => "they had lost the majority of their replicas".to_owned(),
+            EventKind::SealedShardFound { .. } => {
+                "a recovery has lost the split or merge that closed it, and the shards that followed it".to_owned()
             }
             EventKind::DemandsChanged { .. } => "the settings of the nodes changed".to_owned(),
             EventKind::ClusterRecovered { lost_nodes, .. } if lost_nodes.is_empty() => {

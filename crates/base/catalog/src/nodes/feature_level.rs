@@ -110,6 +110,9 @@ impl FeatureLevel {
     /// A shard's snapshot contains its whole state, and its replicas compare and repair their states.
     pub const AGREEMENT: FeatureLevel = FeatureLevel(7);
 
+    /// A recovery continues shards while the controller lives, and sets unknown replicas aside.
+    pub const RECOVERY: FeatureLevel = FeatureLevel(7);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(7);
 

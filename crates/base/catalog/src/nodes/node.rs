@@ -53,6 +53,9 @@ pub struct Node {
     pub state: NodeState,
     /// When it first registered.
     pub registered_at: UnixMillis,
+    /// Whether a recovery has given it up. It stays dead until it is removed, because shards have continued without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_excluded: bool,
 }
 
 impl Node {
@@ -66,6 +69,7 @@ impl Node {
             zone: given.zone.clone(),
             state: NodeState::Active,
             registered_at: now,
+            is_excluded: false,
         }
     }
 
@@ -84,6 +88,11 @@ impl Node {
     /// Whether it is expected to run.
     pub fn is_alive(&self) -> bool {
         matches!(self.state, NodeState::Active | NodeState::Draining)
+    }
+
+    /// Whether it can never rejoin with its data.
+    pub fn is_gone(&self) -> bool {
+        self.is_excluded || self.state == NodeState::Removed
     }
 
     /// Whether its replicas should move to other nodes.

@@ -39,15 +39,15 @@ impl Catalog {
         self.rollback.as_ref()
     }
 
-    /// The shards that still have to be replaced, with their streams.
+    /// The shards that still have to be replaced after a rollback or a [recovery](crate::recovery), with their streams.
     pub fn stale_shards(&self) -> impl Iterator<Item = (&Stream, &Shard)> {
-        let shards = self.running_rollback().into_iter().flat_map(|_| self.shards());
-        shards.filter(|(stream, shard)| self.is_stale(stream, shard))
+        self.shards().filter(|(stream, shard)| self.is_stale(stream, shard))
     }
 
     /// Lease tables have no sequence numbers, and a loading stream gets new shards when its restore ends.
     pub(crate) fn is_stale(&self, stream: &Stream, shard: &Shard) -> bool {
-        self.running_rollback().is_some_and(|rollback| shard.group < rollback.first_group)
+        let is_rolled_back = self.running_rollback().is_some_and(|rollback| shard.group < rollback.first_group);
+        (is_rolled_back || shard.is_sealed_by_recovery)
             && shard.closed_at().is_none()
             && !stream.name.is_internal()
             && stream.loading.is_none()
@@ -65,11 +65,22 @@ pub fn next_commands(catalog: &Catalog, seed: u64, now: UnixMillis) -> Vec<Comma
     if catalog.stale_shards().next().is_none() {
         return vec![Command::EndRollback { request: rollback.request }];
     }
+    // Each stream replaces the shards that a recovery has sealed.
+    replacements(catalog, catalog.stale_shards().filter(|(_, shard)| !shard.is_sealed_by_recovery), seed, now)
+}
+
+/// The commands that begin to replace those of the `stale` shards for which that is possible now.
+pub(crate) fn replacements<'c>(
+    catalog: &Catalog,
+    stale: impl Iterator<Item = (&'c Stream, &'c Shard)>,
+    seed: u64,
+    now: UnixMillis,
+) -> Vec<Command> {
     let can_begin = |(stream, shard): &(&Stream, &Shard)| {
         stream.serves() && shard.is_open() && reshard::is_available(catalog, stream, shard)
     };
-    let free = RUNNING_MAX.saturating_sub(catalog.reshards().count());
-    let due: Vec<(&Stream, &Shard)> = catalog.stale_shards().filter(can_begin).take(free).collect();
+    let free = RUNNING_MAX.saturating_sub(catalog.reshards.len());
+    let due: Vec<(&Stream, &Shard)> = stale.filter(can_begin).take(free).collect();
     let mut commands = Vec::new();
     // Children that are placed together are spread over the nodes.
     for alike in due.chunk_by(|(one, _), (other, _)| one.replication == other.replication) {

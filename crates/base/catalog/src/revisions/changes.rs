@@ -128,7 +128,17 @@ impl Catalog {
 
     /// Applies changes and returns the resulting catalog.
     pub fn with(&self, changes: Changes) -> Result<Catalog, ChangesError> {
-        let Changes { since, digest, catalog: next, gone } = changes;
+        let digest = changes.digest;
+        let catalog = self.with_unverified(changes)?;
+        match catalog.digest() == digest {
+            true => Ok(catalog),
+            false => Err(ChangesError::Differs { revision: catalog.revision }),
+        }
+    }
+
+    /// As [`with`](Self::with), for changes that another version may have saved. Its digest of the same catalog may differ.
+    pub fn with_unverified(&self, changes: Changes) -> Result<Catalog, ChangesError> {
+        let Changes { since, digest: _, catalog: next, gone } = changes;
         if since != self.revision {
             return Err(ChangesError::Gap { since, revision: self.revision });
         }
@@ -156,10 +166,7 @@ impl Catalog {
             ..next
         };
         catalog.summary = Summary::after(self, &catalog);
-        match catalog.digest() == digest {
-            true => Ok(catalog),
-            false => Err(ChangesError::Differs { revision: catalog.revision }),
-        }
+        Ok(catalog)
     }
 }
 

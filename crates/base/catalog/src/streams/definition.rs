@@ -274,6 +274,8 @@ impl ShardDefinition {
             settled: true,
             placement: 0,
             recovered_on: None,
+            recovery_term: 0,
+            is_sealed_by_recovery: false,
             initial_members: Vec::new(),
             created_at: self.created_at,
             opened_at: self.opened_at,

@@ -58,6 +58,10 @@ pub struct ReplicaSpec {
     pub writable: bool,
     /// The reshard for which the leader has to seal the log, so that no entry follows.
     pub seal: Option<ReshardId>,
+    /// Whether a recovery has asked for the seal. No append may precede it, unlike the seal of a reshard.
+    pub is_sealed_by_recovery: bool,
+    /// Set while a recovery continues the group with one replica.
+    pub continuation: Option<Continuation>,
     /// Whether a reshard has closed the shard, so that it is read only.
     pub closed: bool,
     /// The shards that took over its range, once it is closed.
@@ -90,6 +94,15 @@ pub struct ReplicaSpec {
     pub encryption_key: Option<KeyVersion>,
     /// Rises with each change of that key. It is 0 for a stream that was never encrypted.
     pub key_epoch: u64,
+}
+
+/// The replica that becomes the only voter of a group that has lost its majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Continuation {
+    /// Its node.
+    pub node: NodeId,
+    /// The Raft term in which it continues.
+    pub term: u64,
 }
 
 impl ReplicaSpec {
@@ -179,8 +192,11 @@ impl ReplicaSpec {
         let is_closed = shard.closed_at().is_some();
         // An open shard has no visible children, and looking for them would walk over all later shards.
         let children = if is_closed { stream.children_of(shard.id) } else { Vec::new() };
-        // A recovery closes shards without a reshard, and their logs need a last entry too.
-        let after_loss = shard.recovered_on.filter(|_| is_closed).map(|_| ReshardId(0));
+        // A recovery below feature level 7 closed its shards at once, and their logs need a last entry too.
+        let is_sealed_by_recovery =
+            (shard.is_sealed_by_recovery && shard.is_visible()) || (shard.recovered_on.is_some() && is_closed);
+        let after_loss = is_sealed_by_recovery.then_some(ReshardId(0));
+        let continuation = shard.recovered_on.map(|node| Continuation { node, term: shard.recovery_term });
         ReplicaSpec {
             group: shard.group,
             stream_id: stream.id,
@@ -189,14 +205,16 @@ impl ReplicaSpec {
             range: shard.range,
             created_at: shard.created_at,
             initial_members: shard.initial_members.clone(),
-            bootstrap: shard.state == ShardState::Opening && stream.loading.is_none(),
+            bootstrap: shard.state == ShardState::Opening && stream.loading.is_none() && shard.placement == 0,
             loading: stream.loading.is_some(),
             replicas: shard.replicas.clone(),
             settled: shard.settled,
             placement: shard.placement,
             preferred_leader: shard.preferred_leader(),
-            writable: shard.is_open() && !stream.name.is_internal(),
+            writable: shard.is_open() && !stream.name.is_internal() && !is_sealed_by_recovery,
             seal: catalog.reshard_of(stream, shard.id).filter(|_| shard.state == ShardState::Sealing).or(after_loss),
+            is_sealed_by_recovery,
+            continuation: continuation.filter(|continuation| continuation.term > 0),
             closed: is_closed,
             children: children.into_iter().map(|child| child.id).collect(),
             ending: shard.ending(),

@@ -36,9 +36,15 @@ pub struct Shard {
     /// of the group. It is written to the group's log, so that no leader returns to an older placement.
     #[serde(default)]
     pub placement: u64,
-    /// The node whose replica alone continues the group after a recovery. Set until the stream opens again.
+    /// The node whose replica alone continues the group after a recovery. Set until the group has its voters again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered_on: Option<NodeId>,
+    /// The Raft term in which that replica continues; 0 after a recovery below feature level 7.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub recovery_term: u64,
+    /// Whether it accepts no more records, because lost ones may have had its next sequence numbers or offsets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sealed_by_recovery: bool,
     /// The members with which the group was initialised; never changes.
     pub initial_members: Vec<NodeId>,
     /// A whole second, later than its parents'. It is the top field of its sequence numbers.
@@ -48,6 +54,10 @@ pub struct Shard {
     /// Where it begins to count, in a topic.
     #[serde(default, skip_serializing_if = "ShardOffsets::is_default")]
     pub offsets: ShardOffsets,
+}
+
+fn is_zero(term: &u64) -> bool {
+    *term == 0
 }
 
 /// The state of a shard.

@@ -342,6 +342,13 @@ impl ClusterService for Node {
         unimplemented()
     }
 
+    async fn discard_set_aside(
+        &self,
+        _: Request<v1::DiscardSetAsideRequest>,
+    ) -> Result<Response<v1::DiscardSetAsideResponse>, Status> {
+        unimplemented()
+    }
+
     async fn confirm_rollback(
         &self,
         _: Request<v1::ConfirmRollbackRequest>,

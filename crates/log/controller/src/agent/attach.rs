@@ -129,14 +129,15 @@ async fn receive(
 }
 
 /// Marks this node as joined when its first image has arrived, or as refused when the image says that it
-/// was removed.
+/// was removed, or given up by a recovery.
 fn settle_in(node: &Node, membership: &watch::Sender<Membership>) {
     let me = node.id();
-    let removed = node.image.borrow().catalog.node(me).is_some_and(|known| known.state == NodeState::Removed);
-    let now = match removed {
-        true => Membership::Refused { reason: Refusal::NodeRemoved { node: me }.to_string() },
-        false => Membership::Joined,
+    let refusal = match node.image.borrow().catalog.node(me) {
+        Some(known) if known.is_excluded => Some(Refusal::NodeExcluded { node: me }),
+        Some(known) if known.state == NodeState::Removed => Some(Refusal::NodeRemoved { node: me }),
+        _ => None,
     };
+    let now = refusal.map_or(Membership::Joined, |refusal| Membership::Refused { reason: refusal.to_string() });
     membership.send_if_modified(|membership| {
         let is_changed = *membership != now;
         *membership = now;

@@ -127,6 +127,7 @@ impl<'a> Snapshot<'a> {
             Some(Transfer { to: self.index(to)?, bytes_left: (bytes - bytes_on(to)) as f64, is_stuck })
         };
         let holders = self.view.holders.get(&group).into_iter().flatten().chain(&shard.previous).copied();
+        let holders = holders.chain(self.ids.iter().copied().filter(|node| self.catalog.is_set_aside(*node, group)));
         let is_open = shard.closed_at().is_none();
         let is_light = !is_open && self.catalog.feature_level() >= FeatureLevel::AGEING;
         planner::Shard {

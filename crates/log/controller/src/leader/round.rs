@@ -10,7 +10,7 @@ use std::time::Duration;
 use thalweg_catalog::on_demand::NextStep;
 use thalweg_catalog::{
     Catalog, Command, Node, NodeChange, NodeState, Reshard, ReshardPhase, Shard, Step, Stream, StreamStatus, create,
-    placement, reshard, rollback, scale,
+    placement, recovery, reshard, rollback, scale,
 };
 use thalweg_raft::Fitness;
 use thalweg_types::{GroupId, NodeId, UnixMillis};
@@ -97,7 +97,7 @@ fn liveness(input: &RoundInput<'_>) -> Vec<Command> {
                 let lost = away >= input.node_dead_after || (away >= REPLACED_AFTER && is_replaced(input, node));
                 lost.then_some(NodeChange::MarkDead)
             }
-            NodeState::Dead { .. } => away.is_zero().then_some(NodeChange::MarkAlive),
+            NodeState::Dead { .. } => (away.is_zero() && !node.is_excluded).then_some(NodeChange::MarkAlive),
             NodeState::Removed => None,
         }
     };
@@ -130,7 +130,7 @@ fn is_left_behind(input: &RoundInput<'_>, node: &Node) -> bool {
         && is_replaced(input, node)
 }
 
-/// The next steps of one stream: opening it, deleting expired shards, finishing its deletion,
+/// The next steps of one stream: opening it, replacing recovered shards, deleting expired shards, finishing its deletion,
 /// continuing its scaling, or confirming its encryption key.
 fn stream_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
     match stream.status {
@@ -140,7 +140,9 @@ fn stream_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
         },
         StreamStatus::Deleting => finish_delete(input, stream).into_iter().collect(),
         StreamStatus::Active | StreamStatus::Updating => {
-            let mut commands: Vec<Command> = expire(input, stream).into_iter().collect();
+            let mut commands =
+                recovery::next_commands(input.catalog, stream, &input.view.observed, input.seed, input.now);
+            commands.extend(expire(input, stream));
             commands.extend(scaling_steps(input, stream));
             commands.extend(input.catalog.encryption_step(stream, &input.view.observed).map(Command::ChangeEncryption));
             commands

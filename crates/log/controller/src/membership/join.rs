@@ -54,14 +54,7 @@ pub(crate) async fn answer(proposer: &Proposer, request: JoinRequest) -> Result<
             Err(relocation::Refusal::NotYet(why)) => return Err(Status::failed_precondition(why)),
         }
     }
-    let registration = NodeRegistration {
-        id: NodeId(request.node_id),
-        incarnation: Incarnation(request.incarnation),
-        peer_address: request.peer_address,
-        public_address: request.public_address,
-        admin_address: request.admin_address,
-        zone: request.zone,
-    };
+    let registration = registration(request);
     if is_same_data_directory(&node.replica.applied.borrow(), &registration) {
         proposer.hub.expect(registration.id);
     }
@@ -72,6 +65,17 @@ pub(crate) async fn answer(proposer: &Proposer, request: JoinRequest) -> Result<
         })),
         Err(Unanswered::NotLeader { leader }) => redirect(node, leader),
         Err(error) => Err(Status::unavailable(error.to_string())),
+    }
+}
+
+pub(crate) fn registration(request: JoinRequest) -> NodeRegistration {
+    NodeRegistration {
+        id: NodeId(request.node_id),
+        incarnation: Incarnation(request.incarnation),
+        peer_address: request.peer_address,
+        public_address: request.public_address,
+        admin_address: request.admin_address,
+        zone: request.zone,
     }
 }
 

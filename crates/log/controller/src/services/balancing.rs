@@ -45,6 +45,17 @@ fn remaining_votes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<MoveObst
 
 impl ClusterApi {
     pub(super) async fn balancing(&self) -> Result<DescribeBalancingResponse, WireError> {
+        let mut description = self.balancing_of_leader().await?;
+        let image = self.node().image.borrow().clone();
+        let obstacle = |(node, text): (NodeId, String)| MoveObstacle {
+            node_id: Some(node.0),
+            text: format!("node {node}: {text}"),
+        };
+        description.obstacles.extend(image.lost_majorities().into_iter().map(obstacle));
+        Ok(description)
+    }
+
+    async fn balancing_of_leader(&self) -> Result<DescribeBalancingResponse, WireError> {
         must_be_member(&self.mutator.forwarder.membership)?;
         if let Some(description) = describe_as_leader(&self.mutator.forwarder.proposer) {
             return Ok(description);

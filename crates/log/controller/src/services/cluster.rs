@@ -71,6 +71,9 @@ impl ClusterApi {
             }
             let newer = |image: &ClusterImage| (image.catalog.revision() > answer.revision).then_some(());
             let late = |image: &ClusterImage| {
+                if let Some(why) = image.lost_majorities().remove(&node) {
+                    return format!("node {node} is marked dead, but cannot be removed: {why}");
+                }
                 let (replicas, _) = present::load(image, node);
                 format!(
                     "node {node} is marked dead; repeat the removal when its {replicas} replicas have been rebuilt on \
@@ -123,13 +126,16 @@ impl ClusterService for ClusterApi {
             _ => format!("node {}: {}", warning.node_id, warning.text),
         });
         let age_ms = image.catalog.cluster().map_or(0, |it| self.mutator.node.now().0.saturating_sub(it.formed_at.0));
-        let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms)).collect();
+        let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms));
+        let warnings = warnings.chain(recover::set_aside_warning(&image.catalog)).collect();
+        let lost_majorities = image.lost_majorities();
         let node = |known: &thalweg_catalog::Node| {
             let (replica_count, leader_count) = present::load(&image, known.id);
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
             let shown = present::node(&image, known);
             let failing = reported.iter().filter(|problem| problem.node_id == known.id.0 && !problem.is_warning);
-            let problems = failing.map(|problem| problem.text.clone()).collect();
+            let problems =
+                failing.map(|problem| &problem.text).chain(lost_majorities.get(&known.id)).cloned().collect();
             // Without a leader the image keeps its last connections, until this node has asked the others itself.
             let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
             thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
@@ -198,7 +204,15 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<RecoverClusterRequest>,
     ) -> Result<Response<RecoverClusterResponse>, Status> {
-        Ok(Response::new(recover::recover(&self.mutator.forwarder, request.into_inner()).await?))
+        let mutator = self.mutator.with_timeout_of(&request);
+        Ok(Response::new(recover::recover(&mutator, request.into_inner()).await?))
+    }
+
+    async fn discard_set_aside(
+        &self,
+        request: Request<DiscardSetAsideRequest>,
+    ) -> Result<Response<DiscardSetAsideResponse>, Status> {
+        Ok(Response::new(recover::discard_set_aside(&self.mutator.with_timeout_of(&request)).await?))
     }
 
     async fn confirm_move(

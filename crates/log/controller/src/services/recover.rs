@@ -1,60 +1,118 @@
-//! RecoverCluster: asks the nodes what their disks have, and lets the founder found the cluster anew.
+//! RecoverCluster: asks the nodes what their disks have, and continues whatever cannot elect a leader.
 //!
-//! [`plan`](crate::membership::recovery::plan) decides who continues. The call is refused only while the controller has a
-//! leader that a majority confirms, or [may soon elect one](recovery::election). It does not matter how many nodes answer:
-//! most of them may be fenced, or from a copy.
+//! While the controller has a leader, one command recovers the shards. Otherwise [`plan`](recovery::plan) decides who
+//! continues, and the founder forms the cluster again, unless the nodes [may soon elect a leader](recovery::election). It
+//! does not matter how many nodes answer: most of them may be fenced, or from a copy.
+
+mod discovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
-use thalweg_catalog::{Catalog, NodeState};
+use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, RecoveryChange};
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::peer::{RefoundRequest, RefoundResponse, ShardName, SurveyRequest, SurveyResponse};
-use thalweg_proto::v1::{RecoverClusterRequest, RecoverClusterResponse, RecoveryDisk, ShardPlace};
-use thalweg_raft::Fence;
-use thalweg_types::{GroupId, NodeId};
+use thalweg_proto::peer::{RefoundRequest, RefoundResponse};
+use thalweg_proto::v1::{DiscardSetAsideResponse, RecoverClusterRequest, RecoverClusterResponse};
+use thalweg_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Code;
 
-use super::forward::Forwarder;
+use super::forward::Mutator;
 use super::wait;
-use crate::agent::find::candidates;
 use crate::dialer::Dialer;
-use crate::membership::recovery;
-use crate::membership::recovery::plan::{Disk, Plan, doubts, fence, newer_shards, plan};
+use crate::membership::Refused;
+use crate::membership::recovery::plan::{Plan, plan};
+use crate::membership::recovery::{self, outcome, survey};
 use crate::node::Node;
 
 /// How long the controller has to answer before it counts as lost.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node may take to read its log of the catalog.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long this node waits to follow the founder before it answers. Callers wait for 10 s in all.
+/// How long the founder may take to read its log of the catalog, and to save the new one.
+const FOUNDER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long this node waits to follow the founder before it answers.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 
+const NO_CATALOG: &str = "no responding node has a copy of the catalog: start a node that was a voter of the controller, or \
+                          that has run this version with a leader. If there is none, stop the nodes, and save their records \
+                          with `thalweg admin extract`";
+
 pub(super) async fn recover(
-    forwarder: &Forwarder,
+    mutator: &Mutator,
     request: RecoverClusterRequest,
 ) -> Result<RecoverClusterResponse, WireError> {
-    let node = &forwarder.node;
+    let node = &mutator.node;
     let cluster_id = node.keeper.cluster_id();
     if cluster_id.is_empty() {
-        return Err(refused("this node does not belong to a cluster yet"));
+        return Err(refused(
+            "this node does not belong to a cluster yet: send the command to a node that has its data",
+        ));
     }
-    if wait::confirmed_by(forwarder, Instant::now() + HEALTH_TIMEOUT).await.is_ok() {
-        return Err(refused("the controller has a leader, so there is nothing to recover; see `thalweg admin nodes`"));
+    let current = wait::confirmed_by(&mutator.forwarder, Instant::now() + HEALTH_TIMEOUT).await.ok();
+    // A second recovery would split the survivors of the first.
+    if current.is_none() && recovery::follow(node, &cluster_id).await.map_err(refusal)? {
+        return Err(refused("the cluster has been recovered already, and this node is restarting to rejoin it"));
     }
-    // The catalog only tells where to ask, so an older one will do if this node cannot read its log.
-    let catalog = match recovery::newest(node).await {
-        Ok((catalog, _)) => catalog,
-        Err(_) => Catalog::clone(&node.image.borrow().catalog),
-    };
     let left_out: BTreeSet<NodeId> = request.left_out.iter().copied().map(NodeId).collect();
-    let disks = survey_all(node, &catalog, &cluster_id, &left_out).await?;
-    let Some(plan) = plan(&disks, &left_out) else {
-        return Err(refused("no reachable node can restore the catalog: start a node that has a copy of it"));
+    let disks = discovery::survey_all(node, &cluster_id, &left_out).await?;
+    // Without this check, the nodes of an earlier version would seem to have no catalog.
+    survey::survivors(disks.iter().filter(|disk| !left_out.contains(&disk.node())).map(|disk| &disk.survey))
+        .map_err(refusal)?;
+    let plan = plan(&disks, &left_out).ok_or_else(|| refused(NO_CATALOG))?;
+    let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
+    let is_confirmed = !confirmed.is_empty();
+    if is_confirmed && confirmed != plan.members.iter().map(|disk| disk.node()).collect() {
+        return Err(refused(
+            "the set of reachable nodes has changed since the recovery plan was shown: run the command again to see \
+             the new plan",
+        ));
+    }
+    let of_plan = match current {
+        Some(catalog) => recover_shards(mutator, &catalog, &plan, is_confirmed).await?,
+        None => recover_controller(node, cluster_id, &plan, is_confirmed).await?,
     };
+    Ok(outcome::with_disks(of_plan, &plan))
+}
+
+async fn recover_shards(
+    mutator: &Mutator,
+    catalog: &Catalog,
+    disks: &Plan<'_>,
+    is_confirmed: bool,
+) -> Result<RecoverClusterResponse, WireError> {
+    let image = mutator.node.image.borrow().clone();
+    let survivors = survey::survivors(disks.members.iter().map(|disk| &disk.survey)).map_err(refusal)?;
+    let plan = catalog.plan_shard_recovery(&survivors);
+    if plan.shards.is_empty() {
+        return Err(refused(
+            "the controller has a leader, and every shard has the replicas to elect one, so there is nothing to \
+             recover; see `thalweg status`",
+        ));
+    }
+    // Such a node may still be accepting records.
+    if let Some(running) = plan.lost_nodes.iter().find(|node| image.connected.contains(node)) {
+        return Err(refused(&format!(
+            "node {running} is connected to the controller, so it cannot be excluded: stop it, or run the command again \
+             without --leave-out"
+        )));
+    }
+    let founder = image.controller_leader.map_or(0, |leader| leader.0);
+    let response = RecoverClusterResponse { founder, controller_survives: true, ..outcome::of_plan(catalog, &plan) };
+    if is_confirmed {
+        let deadline = mutator.deadline();
+        if catalog.feature_level() < FeatureLevel::RECOVERY {
+            mutator.mutate(CatalogOperation::RaiseFeatureLevel { to: FeatureLevel::RECOVERY }, deadline).await?;
+        }
+        mutator.mutate(CatalogOperation::ChangeRecovery { change: RecoveryChange::Recover(plan) }, deadline).await?;
+    }
+    Ok(response)
+}
+
+async fn recover_controller(
+    node: &Node,
+    cluster_id: String,
+    plan: &Plan<'_>,
+    is_confirmed: bool,
+) -> Result<RecoverClusterResponse, WireError> {
     if let Some(leader) = plan.members.iter().find(|disk| disk.survey.leads_controller) {
         let (leader, address) = (leader.node(), &leader.address);
         return Err(refused(&format!(
@@ -63,16 +121,8 @@ pub(super) async fn recover(
             node.id()
         )));
     }
-    check_election(node, &plan, &catalog)?;
-    let survivors: BTreeSet<NodeId> = plan.members.iter().map(|disk| disk.node()).collect();
-    let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
-    if !confirmed.is_empty() && confirmed != survivors {
-        return Err(refused(
-            "the set of reachable nodes has changed since the recovery plan was shown: run the command again to see \
-             the new plan",
-        ));
-    }
-    let (founder, is_confirmed) = (plan.founder.node(), !confirmed.is_empty());
+    check_election(node, plan)?;
+    let founder = plan.founder.node();
     let order = RefoundRequest {
         cluster_id: cluster_id.clone(),
         survivors: plan.members.iter().map(|disk| disk.survey.clone()).collect(),
@@ -85,14 +135,14 @@ pub(super) async fn recover(
     if !answer.refused.is_empty() {
         return Err(refused(&answer.refused));
     }
-    if is_confirmed && founder != node.id() && survivors.contains(&node.id()) {
+    if is_confirmed && founder != node.id() && plan.members.iter().any(|disk| disk.node() == node.id()) {
         let _ = timeout(FOLLOW_TIMEOUT, follow_founder(node, &cluster_id)).await.is_ok();
     }
-    Ok(response(&plan, &silent(&catalog, &disks), answer))
+    Ok(RecoverClusterResponse { founder: founder.0, ..thalweg_proto::decode(&answer.plan)? })
 }
 
-fn check_election(node: &Node, plan: &Plan<'_>, catalog: &Catalog) -> Result<(), WireError> {
-    let wait = node.election_watch.lock().wait(&plan.members, catalog.controller_voters(), Instant::now());
+fn check_election(node: &Node, plan: &Plan<'_>) -> Result<(), WireError> {
+    let wait = node.election_watch.lock().wait(&plan.members, Instant::now());
     if wait.is_zero() {
         return Ok(());
     }
@@ -111,120 +161,44 @@ async fn follow_founder(node: &Node, cluster_id: &str) {
     }
 }
 
+async fn ask_founder(dialer: &Dialer, address: &str, order: RefoundRequest) -> Result<RefoundResponse, WireError> {
+    let unknown = |why: String| WireError::new(Reason::OutcomeUnknown, format!("founding node at {address}: {why}"));
+    let mut peer = dialer.peer(address).map_err(|error| unknown(error.to_string()))?;
+    match timeout(FOUNDER_TIMEOUT, peer.refound(order)).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => Err(unknown(status.message().to_owned())),
+        Err(_) => Err(unknown(format!("no response within {FOUNDER_TIMEOUT:?}"))),
+    }
+}
+
 fn refused(why: &str) -> WireError {
     WireError::new(Reason::InUse, why)
 }
 
-/// Asks every address at which a node of the cluster may be. Two disks that answer as one node both count.
-async fn survey_all(
-    node: &Node,
-    catalog: &Catalog,
-    cluster_id: &str,
-    left_out: &BTreeSet<NodeId>,
-) -> Result<Vec<Disk>, WireError> {
-    let living = catalog.nodes().filter(|known| known.state != NodeState::Removed);
-    let mut addresses: BTreeMap<String, Option<NodeId>> =
-        candidates(node).into_iter().map(|address| (address, None)).collect();
-    addresses.extend(living.map(|known| (known.peer_address.clone(), Some(known.id))));
-    let own = node.options.advertised.peer_address.clone();
-    addresses.remove(&own);
-    let answers = join_all(addresses.keys().map(|address| survey(&node.dialer, address))).await;
-    let mut disks = vec![Disk { address: own, survey: recovery::survey(node, SurveyRequest::default()).await }];
-    for ((address, known), answer) in addresses.into_iter().zip(answers) {
-        let survey = match answer {
-            Err(_) if known.is_some_and(|known| left_out.contains(&known)) => continue,
-            answer => answer?,
-        };
-        let is_known = |survey: &SurveyResponse| {
-            let same = |disk: &Disk| disk.survey.node_id == survey.node_id && disk.survey.run == survey.run;
-            disks.iter().any(same)
-        };
-        let survey = survey.filter(|survey| survey.cluster_id == cluster_id && !is_known(survey));
-        disks.extend(survey.map(|survey| Disk { address, survey }));
+fn refusal(Refused(why): Refused) -> WireError {
+    refused(&why)
+}
+
+pub(super) async fn discard_set_aside(mutator: &Mutator) -> Result<DiscardSetAsideResponse, WireError> {
+    let deadline = mutator.deadline();
+    let catalog = wait::confirmed_by(&mutator.forwarder, deadline).await?;
+    let discarded = Vec::from_iter(catalog.set_aside().map(outcome::set_aside));
+    if !discarded.is_empty() {
+        mutator.mutate(CatalogOperation::ChangeRecovery { change: RecoveryChange::DiscardSetAside }, deadline).await?;
     }
-    Ok(disks)
+    Ok(DiscardSetAsideResponse { discarded })
 }
 
-/// `None` if no node answers at `address`. A node that answers and cannot take part must not be given up.
-async fn survey(dialer: &Dialer, address: &str) -> Result<Option<SurveyResponse>, WireError> {
-    let Ok(mut peer) = dialer.peer(address) else { return Ok(None) };
-    match timeout(SURVEY_TIMEOUT, peer.survey(SurveyRequest::default())).await {
-        Ok(Ok(answer)) => Ok(Some(answer.into_inner())),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(refused(&format!("the node at {address} runs an earlier version: upgrade it to this version first")))
-        }
-        Ok(Err(_)) | Err(_) => Ok(None),
-    }
-}
-
-async fn ask_founder(dialer: &Dialer, address: &str, order: RefoundRequest) -> Result<RefoundResponse, WireError> {
-    let unknown = |why: String| WireError::new(Reason::OutcomeUnknown, format!("founding node at {address}: {why}"));
-    let mut peer = dialer.peer(address).map_err(|error| unknown(error.to_string()))?;
-    match timeout(SURVEY_TIMEOUT, peer.refound(order)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(unknown(status.message().to_owned())),
-        Err(_) => Err(unknown(format!("no response within {SURVEY_TIMEOUT:?}"))),
-    }
-}
-
-/// The nodes of the catalog that do not answer, with their addresses.
-fn silent(catalog: &Catalog, disks: &[Disk]) -> BTreeMap<NodeId, String> {
-    let living = catalog.nodes().filter(|known| known.state != NodeState::Removed);
-    let silent = living.filter(|known| !disks.iter().any(|disk| disk.node() == known.id));
-    silent.map(|known| (known.id, known.peer_address.clone())).collect()
-}
-
-fn response(plan: &Plan<'_>, silent: &BTreeMap<NodeId, String>, answer: RefoundResponse) -> RecoverClusterResponse {
-    let no_answer = |(node, address): (&NodeId, &String)| RecoveryDisk {
-        node_id: node.0,
-        peer_address: address.clone(),
-        left_out_because: "it does not answer".to_owned(),
-        ..RecoveryDisk::default()
-    };
-    let members = plan.members.iter().map(|disk| (*disk, ""));
-    let answering = members.chain(plan.left_out.iter().map(|(disk, why)| (*disk, &**why)));
-    let mut disks: Vec<RecoveryDisk> = answering.map(|(disk, why)| shown(disk, why, plan)).collect();
-    disks.extend(silent.iter().map(no_answer));
-    disks.sort_by_key(|disk| disk.node_id);
-    RecoverClusterResponse {
-        survivors: plan.members.iter().map(|disk| disk.node().0).collect(),
-        founder: plan.founder.node().0,
-        revision: plan.founder.survey.revision,
-        lost_nodes: answer.lost_nodes,
-        lost_shards: answer.lost_shards.into_iter().map(place).collect(),
-        uncertain_shards: answer.uncertain_shards.into_iter().map(place).collect(),
-        disks,
-        doubts: doubts(plan, &silent.keys().copied().collect::<Vec<_>>()),
-    }
-}
-
-fn shown(disk: &Disk, why: &str, plan: &Plan<'_>) -> RecoveryDisk {
-    let end = disk.controller();
-    RecoveryDisk {
-        node_id: disk.survey.node_id,
-        peer_address: disk.address.clone(),
-        continues: why.is_empty(),
-        left_out_because: why.to_owned(),
-        answers: true,
-        revision: disk.survey.revision,
-        controller_term: end.map_or(0, |end| end.term),
-        controller_index: end.map_or(0, |end| end.index),
-        fence: end.map_or("", |end| fence_text(fence(end))).to_owned(),
-        shards: disk.survey.logs.iter().filter(|end| end.group != GroupId::CONTROLLER.0).count() as u32,
-        fenced_shards: disk.survey.fenced_shards,
-        newer_shards: if why.is_empty() { 0 } else { newer_shards(disk, &plan.members) as u32 },
-    }
-}
-
-/// Why a replica may not vote, for operators; empty if it may.
-fn fence_text(fence: Fence) -> &'static str {
-    match fence {
-        Fence::None => "",
-        Fence::InDoubt => "cannot prove that its log is complete",
-        Fence::Gap => "lost acknowledged entries",
-    }
-}
-
-fn place(name: ShardName) -> ShardPlace {
-    ShardPlace { stream_name: name.stream, shard_id: name.shard }
+/// Reminds operators of the replicas that are set aside.
+pub(super) fn set_aside_warning(catalog: &Catalog) -> Option<String> {
+    let mut counts = BTreeMap::<NodeId, u32>::new();
+    catalog.set_aside().for_each(|replica| *counts.entry(replica.node).or_default() += 1);
+    let counts = Vec::from_iter(counts.iter().map(|(node, count)| format!("{count} on node {node}")));
+    (!counts.is_empty()).then(|| {
+        format!(
+            "a recovery has set replicas aside ({}), and no stream has their records. Save those with `thalweg admin \
+             extract`, and then run `thalweg admin discard-set-aside`",
+            counts.join(", ")
+        )
+    })
 }

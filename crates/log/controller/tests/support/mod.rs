@@ -129,6 +129,7 @@ impl TestCluster {
         let parts = Parts {
             groups: raft.groups(),
             identity: node.identity.clone(),
+            catalog: Arc::new(thalweg_controller::MemoryCatalogStore::default()),
             clock: Arc::new(self.clock.clone()),
             steady_clock: Arc::new(SteadyClock::new(Arc::new(self.clock.clone()), Duration::from_secs(3_600))),
             seed: [id as u8; 32],

@@ -23,7 +23,7 @@ use thalweg_storage::GroupLog;
 use thalweg_types::NodeId;
 use tokio::sync::watch;
 
-use crate::adapter::codec::{self, Entry, LogId, Snapshot, SnapshotMeta, StoredMembers, TypeConfig};
+use crate::adapter::codec::{self, Entry, LogId, Members, Snapshot, SnapshotMeta, StoredMembers, TypeConfig};
 use crate::compare::{self, Digest, SavedState};
 use crate::log_io::read_entries;
 use crate::{EntryId, OpenError, Payload, RestoreError, StateMachine, UnknownCommand};
@@ -145,27 +145,60 @@ fn checkpoint_of(log: &GroupLog) -> Result<Option<(u64, Bytes)>, RestoreError> {
     log.checkpoint().map_err(|error| RestoreError(error.to_string()))
 }
 
-/// Bytes that are read at once for [`replay`].
+/// Bytes that are read at once for [`visit_after`].
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Applies the whole log to `machine`, without any effect on a group that may be open.
 pub(crate) async fn replay(log: &GroupLog, machine: Box<dyn StateMachine>) -> Result<(), OpenError> {
     let mut state = ApplierState::new(machine);
-    let stored = log.state();
     if let Some((_, checkpoint)) = checkpoint_of(log)? {
         state.restore(checkpoint)?;
     }
+    visit_after(log, state.applied, |entry| state.apply(entry).map(drop).map_err(io::Error::other)).await
+}
+
+/// The newest membership in the log of a group that is not open.
+pub(crate) async fn last_members(log: &GroupLog) -> Result<Members, OpenError> {
+    let header = checkpoint_of(log)?.map(|(_, mut checkpoint)| take_header(&mut checkpoint)).transpose()?;
+    let (applied, memberships) = header.unwrap_or_default();
+    let mut last = memberships.last().map(|stored| stored.membership().clone()).unwrap_or_default();
+    let note = |entry: Entry| {
+        if let EntryPayload::Membership(members) = entry.payload {
+            last = members;
+        }
+        Ok(())
+    };
+    visit_after(log, applied, note).await?;
+    Ok(last)
+}
+
+/// Calls `visit` with each entry that follows the `applied` one.
+async fn visit_after(
+    log: &GroupLog,
+    applied: Option<LogId>,
+    mut visit: impl FnMut(Entry) -> io::Result<()>,
+) -> Result<(), OpenError> {
+    let stored = log.state();
     let end = stored.last.map_or(0, |(last, _)| last + 1);
-    let mut next = state.applied.map_or(0, |id| id.index + 1).max(stored.trimmed.map_or(0, |(index, _)| index + 1));
+    let mut next = applied.map_or(0, |id| id.index + 1).max(stored.trimmed.map_or(0, |(index, _)| index + 1));
     while next < end {
         let page = read_entries(log, next, end, PAGE_BYTES).await?;
         let Some(last) = page.last().map(|entry| entry.index) else { break };
         for entry in page {
-            state.apply(codec::from_log_entry(entry).map_err(io::Error::other)?).map_err(io::Error::other)?;
+            visit(codec::from_log_entry(entry).map_err(io::Error::other)?)?;
         }
         next = last + 1;
     }
     Ok(())
+}
+
+/// Reads the applied entry and the memberships from a checkpoint, and leaves the machine's own part.
+fn take_header(bytes: &mut Bytes) -> Result<(Option<LogId>, Vec<StoredMembers>), RestoreError> {
+    let unreadable = |error: codec::Malformed| RestoreError(error.to_string());
+    let applied = codec::get_log_id(bytes).map_err(unreadable)?;
+    let count = codec::get_u32(bytes, "checkpoint").map_err(unreadable)?;
+    let memberships = (0..count).map(|_| codec::get_stored_members(bytes)).collect::<Result<_, _>>();
+    Ok((applied, memberships.map_err(unreadable)?))
 }
 
 impl ApplierState {
@@ -189,11 +222,8 @@ impl ApplierState {
     }
 
     fn restore(&mut self, mut bytes: Bytes) -> Result<(), RestoreError> {
-        let unreadable = |error: codec::Malformed| RestoreError(error.to_string());
-        let applied = codec::get_log_id(&mut bytes).map_err(unreadable)?;
-        let count = codec::get_u32(&mut bytes, "checkpoint").map_err(unreadable)?;
-        self.memberships =
-            (0..count).map(|_| codec::get_stored_members(&mut bytes)).collect::<Result<_, _>>().map_err(unreadable)?;
+        let (applied, memberships) = take_header(&mut bytes)?;
+        self.memberships = memberships;
         self.machine.restore(&bytes)?;
         applied.into_iter().for_each(|id| self.pass(id));
         Ok(())

@@ -4,14 +4,15 @@
 //! last entry has the highest term and, within that term, the highest index. By Raft's rules its log contains
 //! every entry that any survivor knows to be committed. Entries that only the lost nodes had are lost.
 //!
-//! Holds: a group is continued before it is opened. Its next term is above every term in which a survivor has
-//! entries, so that the followers accept the log of the new leader.
+//! Holds: a group is continued while it is closed, and at most once for each recovery. Its next term is above every term in
+//! which a survivor has entries, so that the followers accept the log of the new leader.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::{Bytes, BytesMut};
+use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::{EntryPayload, StoredMembership};
 use thalweg_storage::{Fence, GroupLog, GroupState};
@@ -21,7 +22,7 @@ use super::RaftGroups;
 use crate::adapter::applier::{self, Applier};
 use crate::adapter::codec::{self, Entry, Members, SnapshotMeta, Vote, log_id};
 use crate::log_io::durable;
-use crate::{OpenError, StateMachine};
+use crate::{OpenError, StateMachine, StoredLog};
 
 /// Where a replica's log ends. The greater one is more complete. Of logs that end alike, it is the more reliable one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,25 +78,62 @@ impl RaftGroups {
         LogHistory { terms, committed: state.applied_hint.unwrap_or(0).min(state.last.map_or(0, |(index, _)| index)) }
     }
 
-    /// Applies everything in the log of a group to `machine`, also entries that may not be committed. The group may be
-    /// open, and does not change.
-    pub async fn replay(&self, id: GroupId, machine: Box<dyn StateMachine>) -> Result<(), OpenError> {
-        applier::replay(&self.0.node.log.group(id), machine).await
+    /// The log of a group as it is stored. The group may be open.
+    pub fn stored_log(&self, id: GroupId) -> StoredLog {
+        StoredLog::new(self.0.node.log.group(id))
     }
 
-    /// Makes this node the only voter of a group that is not open. All entries of its log count as committed when it is
-    /// opened. Can be repeated.
-    pub async fn continue_alone(&self, id: GroupId) -> io::Result<()> {
+    /// The voters at the end of a group's log, committed or not: one set, or two during a change.
+    pub async fn last_voters(&self, id: GroupId) -> Result<Vec<BTreeSet<NodeId>>, OpenError> {
+        let members = match self.get(id) {
+            Some(group) => {
+                let metrics = group.replica().core.raft().server_metrics();
+                metrics.borrow_watched().membership_config.membership().clone()
+            }
+            None => applier::last_members(&self.0.node.log.group(id)).await?,
+        };
+        Ok(members.get_joint_config().iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect())
+    }
+
+    /// The highest term in which any replica of this node has voted or has entries, including deleted replicas.
+    pub fn term_max(&self) -> u64 {
+        self.0.node.log.known_groups().filter_map(|log| last_term(&log.state()).ok()).max().unwrap_or(0)
+    }
+
+    /// Whether [`continue_alone`](Self::continue_alone) has been completed with this term. Repeating it could then undo what
+    /// other voters have committed since.
+    pub fn has_continued(&self, id: GroupId, term: u64) -> bool {
+        let log = self.0.node.log.known_group(id);
+        log.is_some_and(|log| last_term(&log.state()).is_ok_and(|last| last > term))
+    }
+
+    /// Makes this node the only voter of a group that is not open, in `term` or in the first term after those that it knows.
+    /// All entries of its log count as committed when it is opened. The log may be empty. After an error or a crash, the call
+    /// can be repeated.
+    pub async fn continue_alone(&self, id: GroupId, term: u64) -> io::Result<()> {
         let (log, me) = (self.0.node.log.group(id), self.0.node.id);
+        if log.is_ending() {
+            durable(|done| log.destroy(done)).await?;
+        }
         let state = log.state();
-        let Some((last, _)) = state.last else { return Ok(()) };
-        let term = next_term(&state)?;
+        let known_term = last_term(&state)?;
+        let term = if known_term > term { known_term + 1 } else { term };
         save_vote(&log, Vote::new(term, me.0)).await?;
-        let entry = Entry::new(log_id(term, last + 1), EntryPayload::Membership(only_voter(me)?));
-        durable(|done| log.append_admitted(vec![codec::to_log_entry(entry)], true, done)).await?;
-        // What other replicas had is lost, so there is nothing to wait for.
-        log.lift_fence();
-        Ok(())
+        // openraft expects the first entry of a log to have no term.
+        let ids = state.last.map_or(vec![log_id(0, 0), log_id(term, 1)], |(last, _)| vec![log_id(term, last + 1)]);
+        let members = only_voter(me)?;
+        let entry = |id| codec::to_log_entry(Entry::new(id, EntryPayload::Membership(members.clone())));
+        durable(|done| log.append_admitted(ids.into_iter().map(entry).collect(), true, done)).await?;
+        self.lift_fence(&log).await?;
+        save_vote(&log, Vote::new(term + 1, me.0)).await
+    }
+
+    /// Closes a group that will never be opened again, and keeps its entries. They move to the record store, so that they do not
+    /// fill the write-ahead log.
+    pub async fn set_aside(&self, id: GroupId) {
+        self.close(id).await;
+        let Some(log) = self.0.node.log.known_group(id) else { return };
+        log.state().last.into_iter().for_each(|(last, _)| log.set_applied(last));
     }
 
     /// Replaces the log of a group that is not open with a snapshot. This node is its only voter.
@@ -110,15 +148,23 @@ impl RaftGroups {
             durable(|done| log.destroy(done)).await?;
         }
         let state = log.state();
-        let term = next_term(&state)?;
+        let term = last_term(&state)? + 1;
         let last = log_id(term, state.last.map_or(0, |(index, _)| index) + 1);
         save_vote(&log, Vote::new(term, me.0)).await?;
         let applier = Applier::open(log.clone(), machine)?;
         let members = StoredMembership::new(Some(last), only_voter(me)?);
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership: members };
         applier.install_snapshot_and_trim(&meta, snapshot).await?;
+        Ok(self.lift_fence(&log).await?)
+    }
+
+    /// What the other replicas had is lost, so the only voter has nothing to wait for.
+    async fn lift_fence(&self, log: &GroupLog) -> io::Result<()> {
+        if !log.state().fence.is_up() {
+            return Ok(());
+        }
         log.lift_fence();
-        Ok(())
+        self.0.node.flush_store().await.map_err(io::Error::other)
     }
 }
 
@@ -144,11 +190,11 @@ fn terms(
     terms
 }
 
-/// A term above all that this replica has voted in or has entries of.
-fn next_term(state: &GroupState) -> io::Result<u64> {
+/// The highest term in which this replica has voted or has entries.
+fn last_term(state: &GroupState) -> io::Result<u64> {
     let vote = state.vote.clone().map(|mut bytes| codec::get_vote(&mut bytes)).transpose().map_err(io::Error::other)?;
     let last = state.last.max(state.trimmed).map_or(0, |(_, term)| term);
-    Ok(vote.map_or(0, |vote| vote.leader_id.term).max(last) + 1)
+    Ok(vote.map_or(0, |vote| vote.leader_id.term).max(last))
 }
 
 fn only_voter(me: NodeId) -> io::Result<Members> {

@@ -365,7 +365,7 @@ impl Appender {
         let spec = self.spec.borrow().clone();
         match waited {
             _ if spec.takes_appends() => Ok(()),
-            Ok(()) if spec.closed => {
+            Ok(()) if spec.was_opened() => {
                 Branch::CatalogAheadOfSeal.mark();
                 Err(self.sealed_answer().seal_not_applied())
             }

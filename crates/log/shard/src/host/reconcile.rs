@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::ordmap::DiffItem;
-use thalweg_catalog::{Durability, ReplicaSpec, capacity};
+use thalweg_catalog::{Continuation, Durability, ReplicaSpec, capacity};
 use thalweg_memory::Purpose;
 use thalweg_raft::GroupOptions;
 use thalweg_types::{Backoff, GroupId};
@@ -113,9 +113,15 @@ fn due(host: &Host, wanted: &Desired, group: GroupId) -> Option<Action> {
         // The group of a shard that is being restored would begin without the records that are still to come.
         Some(spec) if spec.loading => None,
         Some(_) if host.slots.lock().is_waiting(group) => None,
-        Some(spec) => (!runs()).then(|| Action::Open(spec.clone())),
+        Some(spec) => (!runs() || due_continuation(host, spec).is_some()).then(|| Action::Open(spec.clone())),
         None => host.held.lock().contains(&group).then_some(Action::Remove(group)),
     }
+}
+
+/// The term in which this node's replica has yet to continue its group alone, after a recovery.
+fn due_continuation(host: &Host, spec: &ReplicaSpec) -> Option<u64> {
+    let Continuation { node, term } = spec.continuation?;
+    (node == host.groups.node_id() && !host.groups.has_continued(spec.group, term)).then_some(term)
 }
 
 /// Performs an action, and pauses if it fails. `failures` counts the failures before.
@@ -123,6 +129,9 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
     let group = action.group();
     let mut peers_up = host.groups.peers_up();
     peers_up.mark_unchanged();
+    if let (Action::Open(_), Some(limit)) = (&action, host.opens_below.get()) {
+        let _ = limit.clone().wait_for(|limit| group < *limit).await.is_ok();
+    }
     let slot = slots.acquire_owned().await;
     let done = match action {
         // Boxed, because thousands of these tasks wait for a slot after a start.
@@ -144,6 +153,12 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
 }
 
 async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
+    if let Some(term) = due_continuation(host, &spec) {
+        tracing::warn!(group = %spec.group, term, "continuing the group with this replica alone, after a recovery");
+        stop(host, spec.group).await;
+        host.hold(spec.group);
+        host.groups.continue_alone(spec.group, term).await.map_err(|error| error.to_string())?;
+    }
     let state = host.node.new_state();
     let index_memory = host.node.options.memory.share(Purpose::PartitionIndex).clone();
     state.topic_readers().index.lock().enable(index_memory);
@@ -167,7 +182,20 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
     Ok(())
 }
 
+/// Closes a replica if it runs. Its data stays.
+async fn stop(host: &Host, group: GroupId) {
+    let replica = host.running.read().by_group.get(&group).cloned();
+    replica.iter().for_each(|replica| host.unregister(replica));
+    host.groups.close(group).await;
+}
+
 async fn remove(host: &Arc<Host>, group: GroupId) -> Result<(), String> {
+    if host.node.catalog().is_some_and(|catalog| catalog.is_set_aside(host.groups.node_id(), group)) {
+        stop(host, group).await;
+        host.groups.set_aside(group).await;
+        host.held.lock().remove(&group);
+        return Ok(());
+    }
     let replica = host.running.read().by_group.get(&group).cloned();
     tracing::info!(%group, was_running = replica.is_some(), "deleting a released replica");
     replica.iter().for_each(|replica| replica.mark_removed());

@@ -55,11 +55,11 @@ impl ReplicaRules for ReplicaSpec {
     }
 
     fn takes_appends(&self) -> bool {
-        self.writable || (self.seal.is_some() && !self.closed)
+        self.writable || (self.seal.is_some() && !self.closed && !self.is_sealed_by_recovery)
     }
 
     fn was_opened(&self) -> bool {
-        self.takes_appends() || self.closed
+        self.takes_appends() || self.closed || self.is_sealed_by_recovery
     }
 }
 

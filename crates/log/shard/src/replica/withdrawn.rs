@@ -1,4 +1,4 @@
-//! The text in which a replica saves committed records that it has to withdraw: one JSON object per line.
+//! The text of records that are withdrawn from a replica or extracted from it: one JSON object per line.
 //!
 //! Holds: no batch is omitted, and an encrypted batch is saved encrypted.
 
@@ -8,7 +8,10 @@ use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use thalweg_encryption::{Key, KeyError, KeyFileError, read_key_file};
-use thalweg_types::{BatchError, Envelope, KeyName, KeyReference, Record, RecordBatch, UnixMillis};
+use thalweg_types::{
+    AttributeFields, BatchError, Envelope, KeyName, KeyReference, RecordBatch, RecordRef, TopicBatch, TopicRecord,
+    UnixMillis,
+};
 
 use crate::command::EntryFacts;
 
@@ -44,6 +47,11 @@ impl WithdrawnReader {
     /// The objects that an unencrypted stream would have in place of this line.
     pub fn decrypt(&self, line: &str) -> Result<Vec<Value>, WithdrawnError> {
         let object: Value = serde_json::from_str(line).map_err(|_| WithdrawnError::Malformed)?;
+        self.decrypt_object(object)
+    }
+
+    /// The same for the object of a line.
+    pub fn decrypt_object(&self, object: Value) -> Result<Vec<Value>, WithdrawnError> {
         let index = object["index"].as_u64().ok_or(WithdrawnError::Malformed)?;
         let Some(stored) = object[STORED_BATCH].as_str() else { return Ok(vec![object]) };
         let arrived = UnixMillis(object["arrived_ms"].as_u64().ok_or(WithdrawnError::Malformed)?);
@@ -61,15 +69,29 @@ impl WithdrawnReader {
 /// One object per record, like those of `thalweg tail -o json`. A batch that is encrypted or cannot be parsed becomes one
 /// object with its stored bytes.
 pub(super) fn describe(EntryFacts { index, arrived, record_count }: EntryFacts, stored: &Bytes) -> Vec<Value> {
+    if let Ok(batch) = TopicBatch::parse(stored.clone(), arrived) {
+        let of_topic = |(place, it): (usize, TopicRecord<'_>)| {
+            let mut object = described(index, place, it.arrived, it.record);
+            object["partition"] = Value::from(it.partition);
+            object["offset"] = Value::from(it.offset);
+            object
+        };
+        return batch.records().enumerate().map(of_topic).collect();
+    }
     let Ok(batch) = RecordBatch::parse(stored.clone()) else {
         let mut object = json!({ "index": index, "arrived_ms": arrived.0, "record_count": record_count });
         object[STORED_BATCH] = Value::from(BASE64.encode_to_string(stored));
         return vec![object];
     };
-    batch.records().enumerate().map(|(place, record)| described(index, place, arrived, &record)).collect()
+    batch.refs().enumerate().map(|(place, record)| described(index, place, arrived, record)).collect()
 }
 
-fn described(index: u64, place: usize, arrived: UnixMillis, record: &Record) -> Value {
+/// Whether an object has the stored bytes of a batch instead of a record.
+pub fn is_stored_batch(object: &Value) -> bool {
+    object.get(STORED_BATCH).is_some()
+}
+
+fn described(index: u64, place: usize, arrived: UnixMillis, record: RecordRef<'_>) -> Value {
     let mut object = json!({
         "index": index,
         "place": place,
@@ -79,9 +101,12 @@ fn described(index: u64, place: usize, arrived: UnixMillis, record: &Record) -> 
     if let Some(key) = record.explicit_hash_key {
         object["hash_key"] = Value::from(key.to_string());
     }
-    match std::str::from_utf8(&record.data) {
+    if let Value::Object(fields) = json!(AttributeFields::of(record.attributes, |it| BASE64.encode_to_string(it))) {
+        fields.into_iter().for_each(|(name, value)| object[name] = value);
+    }
+    match std::str::from_utf8(record.data) {
         Ok(text) => object["data"] = Value::from(text),
-        Err(_) => object["data_base64"] = Value::from(BASE64.encode_to_string(&record.data)),
+        Err(_) => object["data_base64"] = Value::from(BASE64.encode_to_string(record.data)),
     }
     object
 }

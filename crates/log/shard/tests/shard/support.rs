@@ -259,6 +259,8 @@ pub(crate) fn spec(shard: u32, nodes: &[u64]) -> ReplicaSpec {
         loading: false,
         writable: true,
         seal: None,
+        is_sealed_by_recovery: false,
+        continuation: None,
         closed: false,
         children: Vec::new(),
         ending: None,

@@ -1,9 +1,9 @@
-//! `thalweg admin recover`: continues a cluster whose controller cannot elect a leader any more.
+//! `thalweg admin recover`: continues a controller or shards that cannot elect a leader any more.
 
 use clap::Args;
 use serde_json::json;
 use thalweg_cli::confirm;
-use thalweg_client::{DiskContents, NodeId, Recovery, RecoveryDisk, ShardId, StreamName};
+use thalweg_client::{DiskContents, NodeId, Recovery, RecoveryDisk, SetAsideReplica, ShardId, StreamName};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::NODES_COMMAND;
@@ -15,23 +15,23 @@ use crate::output::{print_facts, tell};
 
 /// What has to be typed on a terminal.
 const CONFIRMATION: &str = "recover";
-/// How long the survivors have to elect a leader if --timeout is not given.
+/// How long the plan, and then the recovery, may take if --timeout is not given.
 const WAIT_DEFAULT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(500);
 /// How long a cluster without a leader has to list its streams.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most shards whose names are shown; the JSON output has all.
+/// Most shards or replicas whose names are shown; the JSON output has all.
 const NAMES_MAX: usize = 10;
 
 /// Arguments of `thalweg admin recover`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Use this command when the controller cannot elect a leader, because a majority of the nodes are permanently lost or \
-cannot prove that their logs are complete. `thalweg admin nodes` shows which case applies.
+Use this command when the controller or some shards cannot elect a leader, because a majority of their nodes are \
+permanently lost or cannot prove that their logs are complete. `thalweg status` shows which case applies.
 
 The command first shows what each node stores and what would be lost. After you confirm, the reachable nodes that \
-share the same history continue with their combined data. If you can bring lost nodes back with their disks, do that \
-first. Point --endpoint at a node that still has its data.")]
+share the same history continue with their combined data. No record on their disks is deleted. If you can bring lost \
+nodes back with their disks, do that first. Point --endpoint at a node that still has its data.")]
 pub(crate) struct RecoverArgs {
     /// Exclude these nodes even though they are reachable, for example because they run on a copy of the data
     #[arg(long, value_name = "NODE,...", value_delimiter = ',', value_parser = names::node)]
@@ -45,10 +45,26 @@ pub(crate) struct RecoverArgs {
     output: OutputArgs,
 }
 
+/// Arguments of `thalweg admin discard-set-aside`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A recovery sets a surviving replica aside if no shard can use it. `thalweg status` names the nodes that have such \
+replicas. Save their records with `thalweg admin extract` before you run this command.")]
+pub(crate) struct DiscardArgs {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
 /// Runs the command.
 pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let (cluster, left_out) = (connection.cluster(), args.leave_out.iter().copied().map(NodeId).collect::<Vec<_>>());
+    let patience = args.connect.patience(None, WAIT_DEFAULT);
+    // Each lost node may take seconds to be recognised, and each survivor reads the ends of its logs.
+    let cluster = connection.client().with_request_timeout(patience).cluster();
+    let left_out = Vec::from_iter(args.leave_out.iter().copied().map(NodeId));
     let plan = connection.wait("checking what each node stores", cluster.plan_recovery_without(&left_out)).await?;
     show(&plan, &args)?;
     if !plan.uncertain_shards.is_empty() {
@@ -58,19 +74,43 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
         }
     }
     confirmed(&plan, args.yes)?;
-    let recovering = connection.cluster();
-    connection.change("recovering the cluster", NODES_COMMAND, recovering.recover(&plan)).await?;
-    let patience = args.connect.patience(None, WAIT_DEFAULT);
-    let led = connection.wait("waiting for the surviving nodes to restart", timeout(patience, led(&connection, &plan)));
-    if led.await.is_err() {
-        let text = format!(
-            "the surviving nodes have no leader yet; the recovery continues, check its progress with `{NODES_COMMAND}`"
-        );
+    connection.change("recovering the cluster", NODES_COMMAND, cluster.recover(&plan)).await?;
+    let finished = connection.wait("waiting for the recovery", timeout(patience, finished(&connection, &plan)));
+    if finished.await.is_err() {
+        let text =
+            "the recovery has begun, but is not complete yet; it continues, and `thalweg status` shows its progress";
         return Err(Failure::new(Exit::Unavailable, text).into());
     }
-    let missing =
-        if plan.lost_nodes.is_empty() { "" } else { "; add nodes so that the missing replicas can be rebuilt" };
-    tell(&format!("recovered from node {}{missing}", plan.founder));
+    tell(&conclusion(&plan));
+    Ok(())
+}
+
+/// What was done, and what is left for the operator.
+fn conclusion(plan: &Recovery) -> String {
+    let mut text = match plan.controller_survives {
+        true => "recovered the shards".to_owned(),
+        false => format!("recovered from node {}", plan.founder),
+    };
+    if !plan.lost_nodes.is_empty() {
+        text += "; add nodes if too few are left for the missing replicas, and then run `thalweg admin remove NODE` for \
+                 each excluded node";
+    }
+    if !plan.set_aside.is_empty() {
+        text += ". `thalweg admin extract` prints the records of the replicas that are set aside";
+    }
+    text
+}
+
+pub(super) async fn discard_set_aside(args: DiscardArgs) -> anyhow::Result<()> {
+    let question =
+        "This deletes the records of the replicas that are set aside permanently. Type `discard` to confirm: ";
+    confirm::by_word("discard the replicas that are set aside", question, "discard", args.yes)?;
+    let connection = args.connect.open()?;
+    let cluster = connection.cluster();
+    match &*connection.change("discarding the replicas", "thalweg status", cluster.discard_set_aside()).await? {
+        [] => tell("no replica is set aside"),
+        discarded => tell(&format!("discarded {}", replicas(discarded))),
+    }
     Ok(())
 }
 
@@ -97,15 +137,20 @@ fn compaction_warning(uncertain: &[(StreamName, ShardId)], compacted: Option<Vec
 fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
     let disks: Vec<(String, String)> =
         plan.disks.iter().map(|disk| (format!("node {}", disk.node), describe(disk, plan))).collect();
-    let doubts = if plan.doubts.is_empty() { "no known losses".to_owned() } else { plan.doubts.join("\n") };
+    let catalog = match plan.controller_survives {
+        true => format!("revision {}, which is complete, because the controller has a leader", plan.revision),
+        false => format!("revision {} on node {}; later changes are lost", plan.revision, plan.founder),
+    };
     let mut facts: Vec<(&str, String)> = disks.iter().map(|(name, text)| (&**name, text.clone())).collect();
     facts.extend([
         ("surviving nodes", nodes(&plan.survivors)),
         ("excluded nodes", nodes(&plan.lost_nodes)),
-        ("catalog", format!("revision {} on node {}; later changes are lost", plan.revision, plan.founder)),
+        ("catalog", catalog),
         ("shards lost", shards(&plan.lost_shards)),
         ("shards that may lack recent records", shards(&plan.uncertain_shards)),
-        ("may be missing", doubts),
+        ("shards that continue without loss", shards(&plan.complete_shards)),
+        ("replicas set aside", replicas(&plan.set_aside)),
+        ("may be missing", missing(plan)),
     ]);
     let names = |shards: &[(StreamName, ShardId)]| {
         let name = |(stream, shard): &(StreamName, ShardId)| json!({ "stream": stream, "shard": shard.to_string() });
@@ -122,15 +167,38 @@ fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
         "left_out": ids(&plan.left_out),
         "disks": plan.disks.iter().map(object).collect::<Vec<_>>(),
         "doubts": plan.doubts,
+        "controller_survives": plan.controller_survives,
+        "complete_shards": names(&plan.complete_shards),
+        "set_aside": Vec::from_iter(plan.set_aside.iter().map(|it| json!({ "node": it.node.0, "group": it.group }))),
     });
     Ok(print_facts(args.output.format(), &facts, &whole)?)
+}
+
+fn missing(plan: &Recovery) -> String {
+    let mut lines = plan.doubts.clone();
+    if !(plan.lost_shards.is_empty() && plan.uncertain_shards.is_empty()) {
+        lines.insert(0, "records of the shards that are listed above as lost or as lacking records".to_owned());
+    }
+    match (lines.is_empty(), plan.controller_survives) {
+        (false, _) => lines.join("\n"),
+        (true, true) => "nothing: the surviving replicas have every acknowledged record".to_owned(),
+        // Only a node of an earlier version reports no doubt about the catalog.
+        (true, false) => "unknown".to_owned(),
+    }
+}
+
+fn replicas(replicas: &[SetAsideReplica]) -> String {
+    let names = replicas.iter().map(|replica| format!("group {} on node {}", replica.group, replica.node));
+    abridged(names)
 }
 
 /// What a node has, and whether it continues.
 fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
     let role = match &disk.left_out_because {
         Some(why) => format!("excluded: {why}"),
-        None if disk.node == plan.founder => "continues, and the other nodes adopt its catalog".to_owned(),
+        None if disk.node == plan.founder && !plan.controller_survives => {
+            "continues, and the other nodes adopt its catalog".to_owned()
+        }
         None => "continues".to_owned(),
     };
     let Some(contents) = &disk.contents else { return role };
@@ -144,7 +212,8 @@ fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
         "{shards} shard replicas, {fenced_shards} of them in doubt (they may lack entries, so they cannot vote)"
     ));
     if *newer_shards > 0 {
-        parts.push(format!("the newest entries of {newer_shards} shards exist only on this node, and would be lost"));
+        parts
+            .push(format!("the newest entries of {newer_shards} shards exist only on this node, and stay on its disk"));
     }
     parts.join("; ")
 }
@@ -174,8 +243,13 @@ fn nodes(nodes: &[NodeId]) -> String {
 }
 
 fn shards(shards: &[(StreamName, ShardId)]) -> String {
-    let names: Vec<String> = shards.iter().take(NAMES_MAX).map(|(stream, shard)| format!("{stream}/{shard}")).collect();
-    match shards.len() {
+    abridged(shards.iter().map(|(stream, shard)| format!("{stream}/{shard}")))
+}
+
+fn abridged(names: impl ExactSizeIterator<Item = String>) -> String {
+    let count = names.len();
+    let names = Vec::from_iter(names.take(NAMES_MAX));
+    match count {
         0 => "none".to_owned(),
         count if count > NAMES_MAX => format!("{count}: {} …", names.join(", ")),
         count => format!("{count}: {}", names.join(", ")),
@@ -195,15 +269,17 @@ fn confirmed(plan: &Recovery, yes: bool) -> anyhow::Result<()> {
     confirm::by_word("recover the cluster", &question, CONFIRMATION, yes)
 }
 
-/// Waits until a node that answers knows the new leader of the controller.
-async fn led(connection: &Connection, plan: &Recovery) {
-    loop {
-        if let Ok(cluster) = connection.watcher().cluster().describe().await
-            && cluster.revision > plan.revision
-            && cluster.controller_leader.is_some()
-        {
-            return;
-        }
+/// Waits until all survivors follow the controller's leader, and the shards that may lack records are replaced.
+async fn finished(connection: &Connection, plan: &Recovery) {
+    let cluster = connection.watcher().cluster();
+    let is_finished = async || {
+        let described = cluster.describe().await.ok()?;
+        let is_connected = |id: &NodeId| described.nodes.iter().any(|node| node.id == *id && node.connected);
+        let is_led = described.revision > plan.revision && described.controller_leader.is_some();
+        let has_joined = is_led && plan.survivors.iter().all(is_connected);
+        Some(has_joined && cluster.rollback_progress().await.ok()?.shards_left == 0)
+    };
+    while is_finished().await != Some(true) {
         sleep(POLL).await;
     }
 }

@@ -251,6 +251,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.ClusterService/DeleteAccessKey", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmMove", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmRollback", ADMINISTERS),
+    change("thalweg.v1.ClusterService/DiscardSetAside", ADMINISTERS),
     question("thalweg.v1.ClusterService/DescribeRollback", ADMINISTERS),
     change("thalweg.v1.ClusterService/ReplaceSecret", ADMINISTERS),
     change("thalweg.v1.ClusterService/UpdateAccount", Rule::Message(account_change)),

@@ -10,7 +10,7 @@ use thalweg_wal::RealDisk;
 use tokio::sync::watch;
 
 use super::{DataKey, SealingError, data_key};
-use crate::Config;
+use crate::{CatalogFile, Config};
 
 /// How a node seals its secrets when it starts. `drawn` becomes the data key of a new node.
 pub(crate) fn at_start(config: &Config, identity: &Identity, drawn: &DataKey) -> Result<Sealing, SealingError> {
@@ -44,6 +44,18 @@ pub(crate) async fn begin_when_understood(
         Ok(Ok(key)) => key.into_iter().for_each(|key| sealing.begin(key)),
         Ok(Err(error)) => tracing::error!(%error, "cannot seal (encrypt) the secrets on this disk"),
         Err(error) => tracing::error!(%error, "cannot seal (encrypt) the secrets on this disk"),
+    }
+}
+
+/// Awaits `beginning`. If the node has begun to seal meanwhile, its copy of the catalog may still be in clear.
+pub(crate) async fn then_seal_catalog(beginning: impl Future<Output = ()>, sealing: Sealing, file: Arc<CatalogFile>) {
+    let was_sealing = sealing.key().is_some();
+    beginning.await;
+    if !was_sealing
+        && sealing.key().is_some()
+        && let Err(error) = file.seal()
+    {
+        tracing::error!(%error, "cannot seal (encrypt) the copy of the catalog; the next start seals it");
     }
 }
 

@@ -93,7 +93,8 @@ impl Snapshot<'_> {
                     .to_owned()
             }
             Cause::NoQuorum => {
-                "their shards have no leader with a quorum. Start the other nodes of these shards".to_owned()
+                "their shards have no leader with a quorum. Start the other nodes of these shards, or run `thalweg admin \
+                 recover` if their disks are permanently lost".to_owned()
             }
             Cause::NoFitLeader => format!("no other replica is fit to lead ({})", self.unfit_nodes()),
             Cause::TransferFailed(to) => {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use thalweg_proto::peer::{LogEnd, SurveyRun};
 use thalweg_raft::Fence;
-use thalweg_types::NodeId;
 use tokio::time::Instant;
 
 use super::plan::{Disk, fence};
@@ -27,18 +26,24 @@ pub(crate) struct ElectionWatch {
 
 impl ElectionWatch {
     /// How long a recovery with these members still has to wait.
-    pub(crate) fn wait(&mut self, members: &[&Disk], voters: &[NodeId], now: Instant) -> Duration {
-        let progress = Vec::from_iter(members.iter().map(|disk| (disk.survey.run, disk.controller().copied())));
+    pub(crate) fn wait(&mut self, members: &[&Disk], now: Instant) -> Duration {
+        let progress = Vec::from_iter(members.iter().map(|disk| (disk.survey.run, disk.controller().cloned())));
         let unchanged = self.seen.take().filter(|(seen, _)| *seen == progress);
         let (_, since) = self.seen.insert(unchanged.unwrap_or((progress, now)));
-        if may_elect(members, voters) { ELECTION_WAIT.saturating_sub(now - *since) } else { Duration::ZERO }
+        // Each log may name other voters, and the nodes may elect by any of them.
+        let mut logs = members.iter().filter_map(|disk| disk.controller());
+        if logs.any(|log| !log.voters.is_empty() && log.voters.iter().all(|set| may_elect(members, &set.nodes))) {
+            ELECTION_WAIT.saturating_sub(now - *since)
+        } else {
+            Duration::ZERO
+        }
     }
 }
 
 /// An election needs a majority without fences. Failing that, the voters can compare their logs if all of them respond,
 /// and if at most one besides the candidate has a gap.
-fn may_elect(members: &[&Disk], voters: &[NodeId]) -> bool {
-    let logs = members.iter().filter(|disk| voters.contains(&disk.node())).map(|disk| disk.controller());
+fn may_elect(members: &[&Disk], voters: &[u64]) -> bool {
+    let logs = members.iter().filter(|disk| voters.contains(&disk.survey.node_id)).map(|disk| disk.controller());
     let fences = Vec::from_iter(logs.map(|log| log.map_or(Fence::Gap, fence)));
     let count = |wanted: Fence| fences.iter().filter(|fence| **fence == wanted).count();
     let can_compare = fences.len() == voters.len() && count(Fence::Gap) <= 2 && count(Fence::Gap) < voters.len();
@@ -48,17 +53,18 @@ fn may_elect(members: &[&Disk], voters: &[NodeId]) -> bool {
 #[cfg(test)]
 mod tests {
     use thalweg_proto::peer::SurveyFence::{self, Gap, InDoubt, Unspecified as Sound};
-    use thalweg_proto::peer::SurveyResponse;
+    use thalweg_proto::peer::{SurveyResponse, Voters};
 
     use super::*;
 
     /// The wait for the first nodes of three voters.
     fn wait(watch: &mut ElectionWatch, fences: &[SurveyFence], term: u64, now: Instant) -> Duration {
         let disks = Vec::from_iter(fences.iter().zip(1..).map(|(fence, node_id)| {
-            let logs = vec![LogEnd { group: 0, term, index: 9, fence: (*fence).into() }];
+            let voters = vec![Voters { nodes: vec![1, 2, 3] }];
+            let logs = vec![LogEnd { group: 0, term, index: 9, fence: (*fence).into(), voters, trimmed_index: 0 }];
             Disk { survey: SurveyResponse { node_id, logs, ..SurveyResponse::default() }, ..Disk::default() }
         }));
-        watch.wait(&Vec::from_iter(&disks), &[1, 2, 3].map(NodeId), now)
+        watch.wait(&Vec::from_iter(&disks), now)
     }
 
     #[test]

@@ -4,10 +4,10 @@
 //! An operator may have started a copy of the data, or put an old disk back. Then not all disks that answer have the
 //! same history, and the longest log of all may belong to a copy. So the nodes are divided first: two nodes are
 //! [`apart`] if their logs contradict each other, or if one of them has worked with another process under the name of
-//! the other. The largest group that belongs together continues, from the most complete log in it.
+//! the other. The largest group that belongs together continues, from the newest catalog in it.
 //!
-//! Holds: if all disks are from one history, the group contains all of them, and the founder's log has every entry of
-//! the controller that any of them knows to be committed.
+//! Holds: if all disks are from one history, the group contains all of them, and the founder's catalog has every change
+//! that any of them knows to be committed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -49,14 +49,18 @@ pub(crate) struct Plan<'a> {
 /// Divides the nodes that answer. `left_out` are those that the operator gives up. `None` if no node is left from which
 /// the cluster could continue.
 pub(crate) fn plan<'a>(disks: &'a [Disk], left_out: &BTreeSet<NodeId>) -> Option<Plan<'a>> {
-    let (named, mut candidates): (Vec<&Disk>, Vec<&Disk>) =
-        disks.iter().partition(|disk| left_out.contains(&disk.node()));
+    let (named, others): (Vec<&Disk>, Vec<&Disk>) = disks.iter().partition(|disk| left_out.contains(&disk.node()));
+    let peers = others.iter().flat_map(|disk| &disk.survey.peers);
+    let gone: BTreeSet<u64> = peers.filter(|peer| peer.is_gone).map(|peer| peer.node_id).collect();
+    let (gone, mut candidates): (Vec<&Disk>, Vec<&Disk>) =
+        others.into_iter().partition(|disk| gone.contains(&disk.survey.node_id));
     candidates.sort_by_key(|disk| (Reverse(order(disk.controller())), disk.node()));
     let groups = candidates.iter().map(|first| together(first, &candidates));
     // Of equal groups the one with the most complete log counts, which comes first.
     let mut members = groups.rev().max_by_key(Vec::len)?;
     let founder = founder(&members)?;
     let mut others: Vec<_> = named.into_iter().map(|disk| (disk, "left out by the operator".to_owned())).collect();
+    others.extend(gone.into_iter().map(|disk| (disk, "it has been removed or excluded before".to_owned())));
     let is_member = |disk: &Disk| members.iter().any(|member| std::ptr::eq(*member, disk));
     for disk in candidates.iter().filter(|disk| !is_member(disk)) {
         others.extend(members.iter().find_map(|member| apart(member, disk)).map(|why| (*disk, why)));
@@ -94,16 +98,15 @@ fn together<'a>(first: &'a Disk, candidates: &[&'a Disk]) -> Vec<&'a Disk> {
     members
 }
 
-/// The node with the most complete log of the controller. A node without that log may have received a newer catalog
-/// from a leader.
+/// Of the nodes whose catalog contains the newest committed one, the node with the most complete log of the controller.
+/// `None` if no node has a catalog.
 fn founder<'a>(members: &[&'a Disk]) -> Option<&'a Disk> {
-    let readable = || members.iter().copied().filter(|disk| disk.survey.unreadable.is_empty());
-    let with_log = readable()
-        .filter(|disk| disk.controller().is_some())
-        .max_by_key(|disk| (order(disk.controller()), disk.survey.revision, Reverse(disk.node())));
-    let newest = readable().max_by_key(|disk| (disk.survey.revision, Reverse(disk.node())));
-    let revision = with_log.map_or(0, |disk| disk.survey.revision);
-    newest.filter(|disk| disk.controller().is_none() && disk.survey.revision > revision).or(with_log).or(newest)
+    let committed = members.iter().filter_map(|disk| disk.survey.catalogs.first());
+    let newest = committed.filter(|version| version.revision > 0).max_by_key(|version| version.revision)?;
+    members.iter().copied().filter(|disk| disk.survey.catalogs.contains(newest)).max_by_key(|disk| {
+        let log = disk.controller().filter(|_| disk.survey.unreadable.is_empty());
+        (order(log), disk.survey.revision, Reverse(disk.node()))
+    })
 }
 
 /// Why two nodes cannot continue together; `None` if nothing speaks against it.
@@ -167,7 +170,8 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
         let newer = newer_shards(disk, &plan.members);
         if newer > 0 {
             doubts.push(format!(
-                "node {} has newer entries for {newer} shards, and those entries will be lost",
+                "node {} has newer entries for {newer} shards, which the cluster will lack; `thalweg admin extract` prints \
+                 their records",
                 disk.node()
             ));
         }

@@ -1,6 +1,6 @@
 //! The plan of a recovery for each state in which operators have left a cluster.
 
-use thalweg_proto::peer::{SurveyRun, SurveyTerm};
+use thalweg_proto::peer::{CatalogVersion, SurveyPeer, SurveyRun, SurveyTerm};
 
 use super::*;
 
@@ -13,13 +13,18 @@ fn disk(node: u64, terms: &[u64], fence: SurveyFence) -> Disk {
     let survey = SurveyResponse {
         node_id: node,
         revision: last,
-        logs: vec![LogEnd { group: 0, term: terms.last().copied().unwrap_or(0), index: last, fence: fence.into() }],
+        logs: vec![end(0, terms.last().copied().unwrap_or(0), last, fence)],
+        catalogs: (1..).zip(terms).map(|(revision, term)| CatalogVersion { revision, digest: *term }).collect(),
         run: Some(run(node, 5, 5)),
         terms: distinct.iter().rev().map(|term| SurveyTerm { term: *term, first_index: first_of(*term) }).collect(),
         committed: last.saturating_sub(1),
         ..SurveyResponse::default()
     };
     Disk { address: format!("node{node}:4568"), survey }
+}
+
+fn end(group: u64, term: u64, index: u64, fence: SurveyFence) -> LogEnd {
+    LogEnd { group, term, index, fence: fence.into(), ..LogEnd::default() }
 }
 
 fn run(node_id: u64, starts: u64, token: u64) -> SurveyRun {
@@ -42,6 +47,7 @@ fn gap(node: u64, terms: &[u64]) -> Disk {
 fn follower(node: u64, revision: u64) -> Disk {
     let mut disk = Disk { address: format!("node{node}:4568"), ..Disk::default() };
     (disk.survey.node_id, disk.survey.revision) = (node, revision);
+    disk.survey.catalogs = vec![CatalogVersion { revision, digest: 1 }];
     disk
 }
 
@@ -60,6 +66,13 @@ fn copy(mut disk: Disk) -> Disk {
 
 fn unreadable(mut disk: Disk) -> Disk {
     disk.survey.unreadable = "damaged".to_owned();
+    disk.survey.catalogs = vec![CatalogVersion::default()];
+    disk
+}
+
+/// The disk of a node whose catalog says that another node was removed.
+fn without(mut disk: Disk, node_id: u64) -> Disk {
+    disk.survey.peers.push(SurveyPeer { node_id, is_gone: true, ..SurveyPeer::default() });
     disk
 }
 
@@ -136,6 +149,8 @@ fn the_largest_group_continues_from_its_most_complete_log() {
         ),
         ("a node without the controller's log knows more", vec![sound(1, &[1, 1]), follower(4, 9)], &[], 4, &[1, 4]),
         ("a node without the controller's log knows as much", vec![sound(1, &[1, 1]), follower(4, 2)], &[], 1, &[1, 4]),
+        ("a log ends in entries that were replaced", vec![sound(1, &[1, 7, 7]), follower(4, 2)], &[], 4, &[1, 4]),
+        ("a removed node still runs", vec![without(sound(1, &[1, 1]), 4), follower(4, 2)], &[], 1, &[1]),
         (
             "the most complete log cannot be read",
             vec![sound(1, &[1, 1]), unreadable(sound(2, &[1, 1, 1]))],
@@ -157,6 +172,7 @@ fn the_largest_group_continues_from_its_most_complete_log() {
 #[test]
 fn without_a_readable_catalog_there_is_no_plan() {
     assert!(plan(&[], &BTreeSet::new()).is_none());
+    assert!(plan(&[follower(4, 0)], &BTreeSet::new()).is_none());
     assert!(plan(&[unreadable(sound(1, &[1]))], &BTreeSet::new()).is_none());
     assert!(plan(&[sound(1, &[1])], &BTreeSet::from([NodeId(1)])).is_none());
 }
@@ -177,7 +193,7 @@ fn the_order_of_the_answers_does_not_matter() {
 
 #[test]
 fn the_plan_says_what_may_be_missing() {
-    let shard = |term, index, fence: SurveyFence| LogEnd { group: 7, term, index, fence: fence.into() };
+    let shard = |term, index, fence: SurveyFence| end(7, term, index, fence);
     let with = |mut disk: Disk, end| {
         disk.survey.logs.push(end);
         disk
