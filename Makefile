@@ -36,7 +36,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(if $(IS_OPTIMISED),$(BUILD_SIMULATE)
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
-	manual-sizes site progress full-disks test-replicas test-old-replicas
+	manual-sizes site progress full-disks test-replicas test-old-replicas test-recovery
 
 EVERYDAY := dev test-log test verify fix test-all bench install
 # Prints `TARGET|DESCRIPTION` for each target that has a description.
@@ -135,7 +135,11 @@ test-old-replicas: releases
 
 test-replicas: ## compare every replica with a ledger through trims, drains, reshards and kills (ARGS="--seed=7 --seconds=600")
 	$(BUILD_TESTED)
-	tests/replicas/run $(TESTED) -m 'not old_release' $(ARGS)
+	tests/replicas/run $(TESTED) -m 'not old_release and not recovery' $(ARGS)
+
+test-recovery: ## lose drawn sets of nodes for good, and follow the advice of the commands (ARGS="-k drawn --seed=100 --seeds=50")
+	$(BUILD_TESTED)
+	tests/replicas/run $(TESTED) -m 'recovery and not old_release' $(ARGS)
 
 test-retries: ## test which attempts of an AWS SDK are stored
 	$(BUILD_TESTED)

@@ -272,6 +272,12 @@ SUITES = (
         reads_sources=False,
     ),
     Suite(
+        "recovery",
+        "clusters of one to seven nodes lose drawn sets of them, and keep every record on a surviving disk",
+        commands=(replace(pytest("recovery", "replicas"), repeat=Repeat.NEVER),),
+        reads_sources=False,
+    ),
+    Suite(
         "video",
         "video streams with AWS's clients, ffmpeg and GStreamer, with faults",
         tools=("ffmpeg", "gstreamer", "mkvmerge", "curl", "java"),

@@ -7,8 +7,9 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -24,13 +25,15 @@ MILLISECOND = timedelta(milliseconds=1)
 class Nodes(Cluster):
     """Each node logs to a file of its own. The file `log` lists the steps of the test."""
 
-    def __init__(self, folder: Path, size: int, program: str, settings: Mapping[str, str]) -> None:
+    def __init__(
+        self, folder: Path, size: int, program: str, settings: Mapping[str, str], founders: int | None = None
+    ) -> None:
         self.ids = range(1, size + 1)
         self.programs = dict.fromkeys(self.ids, program)
         self.settings = {f"THALWEG_{name.upper()}": value for name, value in settings.items()}
         self.stopped: set[int] = set()
         (folder / "log").touch()
-        super().__init__(folder, size)
+        super().__init__(folder, size, founders=founders)
         self.servers = self.environment["THALWEG_ENDPOINT"]
 
     def note(self, step: str) -> None:
@@ -58,6 +61,13 @@ class Nodes(Cluster):
         """Calls a method of a node's `RecordService`, which only that node's own replica can answer."""
         with grpc.insecure_channel(self.address(node), [("grpc.enable_http_proxy", 0)]) as channel:
             return bytes(channel.unary_unary(f"/thalweg.v1.RecordService/{method}")(request, timeout=PATIENCE_SECONDS))
+
+    def responds(self, node: int) -> bool:
+        host, port = self.admins[node - 1].rsplit(":", 1)
+        with suppress(OSError), closing(HTTPConnection(host, int(port), timeout=PATIENCE_SECONDS)) as connection:
+            connection.request("GET", "/healthz")
+            return connection.getresponse().status > 0
+        return False
 
     def assert_none_has_exited(self) -> None:
         for node in set(self.ids) - self.stopped:
@@ -124,11 +134,11 @@ class Nodes(Cluster):
 
 
 @contextmanager
-def running(size: int, program: str = BINARY, **settings: str) -> Iterator[Nodes]:
+def running(size: int, program: str = BINARY, founders: int | None = None, **settings: str) -> Iterator[Nodes]:
     """After a failure, the logs and the data stay. They are not in pytest's folders, which later runs delete."""
     folder = Path(tempfile.mkdtemp(prefix="thalweg-replicas-"))
     try:
-        nodes = Nodes(folder, size, program, settings)
+        nodes = Nodes(folder, size, program, settings, founders)
         try:
             yield nodes
         finally:

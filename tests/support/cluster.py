@@ -34,8 +34,10 @@ def is_ready(admin_address: str) -> bool:
 class Cluster:
     """Its nodes, and all other processes that it has started, end with `close`."""
 
-    def __init__(self, folder: Path, size: int, key: tuple[str, str] | None = None) -> None:
-        """With `key`, the cluster demands access keys, and has this first one."""
+    def __init__(
+        self, folder: Path, size: int, key: tuple[str, str] | None = None, founders: int | None = None
+    ) -> None:
+        """With `key`, the cluster demands access keys, and has this first one. By default all nodes are founders."""
         self.folder = folder
         self.delivered = folder / "delivered"
         self.delivered.mkdir()
@@ -50,7 +52,8 @@ class Cluster:
             "TMPDIR": str(folder),
             "TOKIO_WORKER_THREADS": "2",
         }
-        common = ["--seeds", ",".join(peers), "--outgoing-dir", str(self.delivered), "--outgoing-hosts", "127.0.0.1"]
+        seeds = ",".join(peers[:founders])
+        common = ["--seeds", seeds, "--outgoing-dir", str(self.delivered), "--outgoing-hosts", "127.0.0.1"]
         if key:
             (folder / "key").write_text(f"aws_access_key_id = {key[0]}\naws_secret_access_key = {key[1]}\n")
             common += ["--auth", "required", "--access-key-file", str(folder / "key")]
