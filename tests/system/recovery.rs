@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use thalweg_client::{Client, ListEvents, ListShards, NodeId, Options, StreamName, StreamStatus};
+use thalweg_client::{Client, ListEvents, ListShards, NodeId, Options, Recovery, ShardId, StreamName, StreamStatus};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, TestCluster, Written, eventually, history, read_all};
 
@@ -121,6 +121,63 @@ async fn two_of_five_nodes_continue_together() {
     opened(&client).await;
     let after = write(&client, 200).await;
     assert_eq!(after.failures(), Vec::<String>::new());
+}
+
+async fn voters(client: &Client) -> Vec<NodeId> {
+    let nodes = client.cluster().describe().await.unwrap().nodes;
+    nodes.iter().filter(|node| node.controller_voter).map(|node| node.id).collect()
+}
+
+async fn recover_when_possible(client: &Client) -> Recovery {
+    let recovered = async || client.cluster().recover(&client.cluster().plan_recovery().await.ok()?).await.ok();
+    eventually("the cluster is recovered", PATIENCE, recovered).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_that_never_voted_in_the_controller_keeps_its_records() {
+    let mut cluster = cluster(1).await;
+    cluster.add_node(NodeId(2)).unwrap().wait_ready().await.unwrap();
+    cluster.create_stream(&orders(), SHARDS).await.unwrap();
+    assert_eq!(voters(&cluster.client()).await, [NodeId(1)]);
+    // With two replicas, both have each record before it is acknowledged.
+    let before = write(&cluster.client(), 200).await;
+    cluster.kill_all().unwrap();
+    cluster.node(NodeId(2)).start().unwrap();
+
+    let client = client_of(&mut cluster, NodeId(2));
+    let plan = recover_when_possible(&client).await;
+    assert_eq!((plan.uncertain_shards.len(), plan.set_aside.len()), (SHARDS as usize, 0), "{plan:?}");
+    opened(&client).await;
+    check(&client, &before).await;
+    assert_eq!(write(&client, 200).await.failures(), Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_that_lost_their_majority_are_recovered_while_the_controller_lives() {
+    let mut cluster = cluster(3).await;
+    for new in [4, 5].map(NodeId) {
+        cluster.add_node(new).unwrap().wait_ready().await.unwrap();
+    }
+    cluster.create_stream(&orders(), 20).await.unwrap();
+    let client = cluster.client();
+    let before = write(&client, 200).await;
+    let voters = voters(&client).await;
+    let shards = client.streams().list_shards(&orders(), ListShards::default()).await.unwrap();
+    let pairs = shards.iter().map(|shard| [shard.replicas[0], shard.replicas[1]]);
+    let lost = pairs.into_iter().find(|pair| !pair.iter().all(|node| voters.contains(node))).unwrap();
+    // Reads need a leader, which brings the remaining replicas up to date.
+    cluster.node(lost[0]).kill().unwrap();
+    check(&client, &before).await;
+    cluster.node(lost[1]).kill().unwrap();
+
+    let plan = recover_when_possible(&client).await;
+    assert!(plan.controller_survives && !plan.uncertain_shards.is_empty(), "{plan:?}");
+    opened(&client).await;
+    check(&client, &before).await;
+    assert_eq!(write(&client, 200).await.failures(), Vec::<String>::new());
+    let open = client.streams().list_shards(&orders(), ListShards::default()).await.unwrap();
+    let is_open = |id: &ShardId| open.iter().any(|shard| shard.id == *id && shard.is_open());
+    assert!(!plan.uncertain_shards.iter().any(|(_, id)| is_open(id)), "a sequence number could be used twice");
 }
 
 /// Three nodes with records that were acknowledged, all killed at once.

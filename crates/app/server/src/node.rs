@@ -34,7 +34,7 @@ use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
 use crate::encryption::load_keyring;
 use crate::fronts::{self, HttpParts};
-use crate::health::{crowding, fitness, outages, reachability, withdrawn};
+use crate::health::{crowding, fenced, fitness, outages, reachability, withdrawn};
 use crate::machine_clock::MachineClock;
 use crate::memory::{self, available_memory_bytes};
 use crate::tls::Connectors;
@@ -172,6 +172,8 @@ impl Node {
             core.image(),
             core.controller().problems(),
         )));
+        let (host, groups) = (core.host().clone(), core.groups().clone());
+        core.add_task(tokio::spawn(fenced::watch(host, groups, core.controller().problems())));
         core.add_task(tokio::spawn(crowding::watch(core.host().clone(), core.image(), core.controller().problems())));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
         let fronts = fronts::build(

@@ -46,6 +46,8 @@ pub(crate) async fn follow_image(
     host: ShardHost,
     clock: AgreedClock,
 ) {
+    let newest = image.clone();
+    host.keep_released_while(move |group| newest.borrow().lacks_hosts(group));
     let (mut followed, mut is_confirmed): (Option<Arc<Catalog>>, bool) = (None, false);
     let mut confirmed = pin!(confirmed);
     loop {

@@ -198,6 +198,7 @@ impl Cluster {
             controller_leader: known_node(answer.controller_leader),
             revision: answer.revision,
             under_replicated_shards: answer.under_replicated_shards,
+            lossy_recoveries: answer.lossy_recoveries,
             no_leader: answer.no_leader,
         }
     }
@@ -238,7 +239,7 @@ impl Cluster {
 
     /// As [`plan_recovery`](Self::plan_recovery), and gives up nodes although they answer.
     pub async fn plan_recovery_without(&self, left_out: &[NodeId]) -> Result<Recovery, CallError> {
-        let plan = self.recover_with(&[], left_out).await?;
+        let plan = self.recover_with(None, left_out).await?;
         // A node of an earlier version does not know that nodes can be left out.
         match plan.survivors.iter().find(|survivor| left_out.contains(survivor)) {
             Some(kept) => {
@@ -248,14 +249,22 @@ impl Cluster {
         }
     }
 
-    /// Continues the cluster as `plan` says. Unless the controller survives, the survivors start again for it.
+    /// Continues the cluster as `plan` says, and is refused if the plan has changed. Unless the controller survives, the survivors start again for it.
     pub async fn recover(&self, plan: &Recovery) -> Result<Recovery, CallError> {
-        self.recover_with(&plan.survivors, &plan.left_out).await
+        self.recover_with(Some(plan), &plan.left_out).await
     }
 
-    async fn recover_with(&self, survivors: &[NodeId], left_out: &[NodeId]) -> Result<Recovery, CallError> {
+    async fn recover_with(&self, plan: Option<&Recovery>, left_out: &[NodeId]) -> Result<Recovery, CallError> {
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
-        let request = v1::RecoverClusterRequest { survivors: ids(survivors), left_out: ids(left_out) };
+        let survivors = plan.map_or(&[][..], |plan| &plan.survivors);
+        let confirmed = plan.map(|plan| v1::RecoverySummary {
+            lost_nodes: ids(&plan.lost_nodes),
+            controller_survives: plan.controller_survives,
+            lost_shards: plan.lost_shards.len() as u64,
+            uncertain_shards: plan.uncertain_shards.len() as u64,
+            set_aside: plan.set_aside.len() as u64,
+        });
+        let request = v1::RecoverClusterRequest { survivors: ids(survivors), left_out: ids(left_out), confirmed };
         let call = |line| {
             let request = request.clone();
             async move { stub::cluster(line).recover_cluster(request).await }

@@ -73,7 +73,7 @@ pub fn successor_of<'n>(
 
 fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<String> {
     let NodeDescription { id, state, connected, .. } = node;
-    // The only problem that the controller reports of an absent node is that its replicas cannot be rebuilt.
+    // The controller reports a problem of an absent node only if the usual advice would not help.
     if !connected && !node.problems.is_empty() {
         return Some(format!("node {id} is out of contact"));
     }

@@ -92,12 +92,19 @@ impl ClusterImage {
         self.controller_leader.is_some() && !(is_led && (has_quorum(&shard.replicas) || has_quorum(&shard.previous)))
     }
 
-    /// For each node that is out of contact, a text for operators if shards have lost their majority with it.
-    pub(crate) fn lost_majorities(&self) -> BTreeMap<NodeId, String> {
+    /// Whether a group belongs to a shard of which at least half of the hosts are out of contact.
+    pub fn lacks_hosts(&self, group: GroupId) -> bool {
+        let Some((_, shard)) = self.catalog.shard_of_group(group) else { return false };
+        2 * shard.hosts().filter(|host| !self.connected.contains(host)).count() >= shard.hosts().count()
+    }
+
+    /// For each node that is out of contact, a text for operators if shards have lost their majority with it. A node that is
+    /// `reached` from here may only have yet to connect to a new leader of the controller.
+    pub(crate) fn lost_majorities(&self, reached: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
         let mut counts: BTreeMap<NodeId, (u32, BTreeSet<NodeId>)> = BTreeMap::new();
         let is_kept = |stream: &Stream| stream.status != StreamStatus::Deleting && stream.loading.is_none();
         for (_, shard) in self.catalog.shards().filter(|(stream, _)| is_kept(stream)) {
-            let absent = || shard.hosts().filter(|host| !self.connected.contains(host));
+            let absent = || shard.hosts().filter(|host| !self.connected.contains(host) && !reached.contains(host));
             if absent().next().is_some() && self.lacks_majority(shard, absent().count()) {
                 for node in absent() {
                     let (shards, nodes) = counts.entry(node).or_default();

@@ -148,7 +148,7 @@ async fn ask(dialer: &Dialer, address: &str) -> Heard {
         Err(error) => return Heard::Nothing(error.to_string()),
     };
     match timeout(ANSWER_TIMEOUT, peer.survey(BRIEF)).await {
-        Ok(Ok(answer)) => Heard::Node(Disk { address: address.to_owned(), survey: answer.into_inner() }),
+        Ok(Ok(answer)) => Heard::Node(Box::new(Disk { address: address.to_owned(), survey: answer.into_inner() })),
         Ok(Err(status)) => {
             certificate_fault(&status).map_or_else(|| Heard::Nothing(cause(&status)), Heard::WrongCertificate)
         }

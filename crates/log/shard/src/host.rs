@@ -46,6 +46,8 @@ type Desired = OrdMap<GroupId, Arc<ReplicaSpec>>;
 #[derive(Clone)]
 pub struct ShardHost(Arc<Host>);
 
+type IsNeeded = Box<dyn Fn(GroupId) -> bool + Send + Sync>;
+
 pub(crate) struct Host {
     pub(crate) groups: RaftGroups,
     pub(crate) node: Arc<NodeLimits>,
@@ -58,6 +60,8 @@ pub(crate) struct Host {
     found: Mutex<Vec<GroupId>>,
     /// See [`ShardHost::open_only_below`].
     opens_below: OnceLock<watch::Receiver<GroupId>>,
+    /// See [`ShardHost::keep_released_while`].
+    is_needed: OnceLock<IsNeeded>,
     /// The logs of shards that are being restored.
     pub(crate) loads: Loads,
     /// The latest observations of the supervisors, which are published together.
@@ -93,6 +97,7 @@ impl ShardHost {
             held: Mutex::default(),
             found: Mutex::default(),
             opens_below: OnceLock::new(),
+            is_needed: OnceLock::new(),
             loads: Loads::default(),
             observed: Mutex::default(),
             observed_changed: Notify::new(),
@@ -127,6 +132,11 @@ impl ShardHost {
     /// finds the stream and the shard of every replica on the same disk.
     pub fn open_only_below(&self, limit: watch::Receiver<GroupId>) {
         self.0.opens_below.get_or_init(|| limit);
+    }
+
+    /// Postpones the deletion of a replica that is no longer listed. If the other replicas are lost, it is the last copy.
+    pub fn keep_released_while(&self, is_needed: impl Fn(GroupId) -> bool + Send + Sync + 'static) {
+        self.0.is_needed.get_or_init(|| Box::new(is_needed));
     }
 
     /// The clock by which records expire.

@@ -125,7 +125,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn a_damaged_file_yields_only_the_records_before_the_damage(at: prop::sample::Index, bit in 0..8, is_cut: bool) {
+        fn a_damaged_file_yields_only_the_records_before_the_damage(at: prop::sample::Index, bit in 0..8u8, is_cut: bool) {
             let dir = tempfile::tempdir().unwrap();
             let file = filled(dir.path(), Sealing::default());
             let mut bytes = std::fs::read(dir.path().join(FILE)).unwrap();

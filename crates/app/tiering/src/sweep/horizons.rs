@@ -74,8 +74,36 @@ impl Horizons {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use thalweg_backup::tiered::TieredObject;
+    use thalweg_catalog::{Command, NewController, Survivors};
+    use thalweg_types::NodeId;
 
     use super::*;
+
+    #[test]
+    fn objects_of_a_stream_that_a_recovery_has_lost_stay_for_the_longest_retention() {
+        let (mut catalog, now, founder) = (Catalog::new(), UnixMillis(1_800_000_000_000), NodeId(1));
+        let (cluster_id, token_secret) = ("old".to_owned(), "secret".into());
+        catalog.apply(&Command::FormCluster { cluster_id, token_secret, voters: vec![founder], now }).unwrap();
+        let new = NewController { former_id: "old".to_owned(), cluster_id: "new".to_owned(), founder, now };
+        let (recovered, _) = catalog.recovered(&new, &Survivors::default()).unwrap();
+        let object = TieredObject {
+            next: 2,
+            first: 1,
+            arrived: now,
+            epoch: 0,
+            records_before: 0,
+            records: 1,
+            bytes_before: 0,
+            bytes: 1,
+            sha256: [0; 32],
+        };
+        let listed = Listed { shard: (StreamId(7), ShardId(0)), object, bytes: 1, is_archived: false };
+        let expired_after = |catalog, ms| has_expired(&listed, None, catalog, UnixMillis(now.0 + ms));
+        assert!(expired_after(&catalog, 0), "without a recovery, the stream was deleted");
+        assert!(!expired_after(&recovered, LOST_STREAM_RETENTION_MS - 1));
+        assert!(expired_after(&recovered, LOST_STREAM_RETENTION_MS));
+    }
 
     #[test]
     fn a_note_with_any_flipped_bit_allows_nothing() {

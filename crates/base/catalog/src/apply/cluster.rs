@@ -15,7 +15,14 @@ impl Catalog {
         }
         check_distinct(voters)?;
         let (id, token_secret) = (id.to_owned(), secret.to_owned());
-        self.cluster = Some(Cluster { id, token_secret, former_secret: None, formed_at: now, former: Vec::new() });
+        self.cluster = Some(Cluster {
+            id,
+            token_secret,
+            former_secret: None,
+            formed_at: now,
+            former: Vec::new(),
+            lossy_recoveries: 0,
+        });
         self.controller_voters = voters.to_vec();
         Ok(Applied::Changed)
     }

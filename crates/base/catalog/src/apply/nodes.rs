@@ -12,11 +12,13 @@ impl Catalog {
         }
         let node = match self.nodes.get(&id) {
             None => Node::registered(given, now),
+            Some(known) if known.is_excluded && known.incarnation == given.incarnation => {
+                return Err(Refusal::NodeExcluded { node: id });
+            }
             Some(known) if known.state == NodeState::Removed => return Err(Refusal::NodeRemoved { node: id }),
             Some(known) if known.incarnation != given.incarnation => {
                 return Err(Refusal::NodeIncarnation { node: id });
             }
-            Some(known) if known.is_excluded => return Err(Refusal::NodeExcluded { node: id }),
             Some(known) => known.registered_again(given),
         };
         if self.nodes.get(&id) == Some(&node) {

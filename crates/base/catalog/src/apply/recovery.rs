@@ -32,6 +32,7 @@ pub struct NewController {
 impl Catalog {
     /// The catalog with which the survivors continue, and the plan that it carries out.
     pub fn recovered(&self, new: &NewController, survivors: &Survivors) -> Result<(Catalog, RecoveryPlan), Refusal> {
+        let survivors = &survivors.without_set_aside(self);
         let plan = self.plan_cluster_recovery(survivors);
         let mut next = self.clone();
         next.rename_cluster(new, &plan.lost_nodes);
@@ -86,6 +87,9 @@ impl Catalog {
                 node.state = NodeState::Dead { since: now, draining: true };
                 node.is_excluded = true;
             }
+        }
+        if let Some(cluster) = &mut self.cluster {
+            cluster.lossy_recoveries += u64::from(plan.shards.iter().any(|shard| shard.loss != ShardLoss::None));
         }
         self.set_aside.extend(plan.set_aside.iter().copied());
         for shard in &plan.shards {

@@ -190,7 +190,7 @@ fn a_dead_node_is_told_and_when_it_is_rebuilt() {
         let moving: Vec<Command> = world.catalog.shards().filter(|(_, shard)| !shard.settled).map(settled).collect();
         moving.iter().for_each(|command| world.apply(command));
     }
-    assert_eq!(world.last_line(), "node_emptied all replicas of dead node 2 have been rebuilt|");
+    assert_eq!(world.last_line(), "node_emptied no shard needs dead node 2 any more|");
 }
 
 fn settled((stream, shard): (&crate::Stream, &crate::Shard)) -> Command {

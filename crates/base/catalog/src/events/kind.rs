@@ -247,9 +247,7 @@ impl EventKind {
                 )
             }
             EventKind::NodeReturned { node } => format!("node {node} was dead and has returned"),
-            EventKind::NodeEmptied { node, dead: true } => {
-                format!("all replicas of dead node {node} have been rebuilt")
-            }
+            EventKind::NodeEmptied { node, dead: true } => format!("no shard needs dead node {node} any more"),
             EventKind::NodeEmptied { node, dead: false } => format!("node {node} is drained: it has no replicas left"),
             EventKind::NodeRemoved { node } => format!("node {node} was permanently removed"),
             EventKind::ClusterRecovered { founder, lost_nodes, shards_lost, shards_uncertain } => format!(

@@ -4,7 +4,8 @@
 //! replica that the catalog lists may be empty or still catching up.
 //!
 //! Holds: a shard has [`ShardLoss::None`] only if every majority of its voters contains a surviving replica that has lost
-//! nothing. The most complete log then has every committed entry, by the argument that makes Raft's elections safe.
+//! nothing. The most complete log then has every committed entry, by the argument that makes Raft's elections safe. That
+//! argument also needs the current catalog, because an earlier recovery may have continued the shard without the survivors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +52,13 @@ pub enum LogIntegrity {
     Gap,
 }
 
+/// Whether the catalog from which a recovery starts is known to be the newest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Age {
+    Current,
+    Unknown,
+}
+
 /// The surviving replicas of one group, the most complete first.
 #[derive(Clone, Copy)]
 pub(crate) struct GroupSurvivors<'s>(&'s [SurvivingReplica]);
@@ -58,6 +66,18 @@ pub(crate) struct GroupSurvivors<'s>(&'s [SurvivingReplica]);
 impl Survivors {
     pub(crate) fn of(&self, group: GroupId) -> GroupSurvivors<'_> {
         GroupSurvivors(self.replicas.get(&group).map_or(&[], Vec::as_slice))
+    }
+
+    /// A leader would overwrite a replica that is set aside, so such a replica is used only if its shard has no other.
+    pub(crate) fn without_set_aside(&self, catalog: &Catalog) -> Survivors {
+        let mut usable = self.clone();
+        for (group, replicas) in &mut usable.replicas {
+            let is_usable = |replica: &SurvivingReplica| !catalog.is_set_aside(replica.node, *group);
+            if replicas.iter().any(is_usable) {
+                replicas.retain(is_usable);
+            }
+        }
+        usable
     }
 
     /// The node that keeps the empty log of a shard without a surviving replica.
@@ -99,12 +119,12 @@ impl<'s> GroupSurvivors<'s> {
         })
     }
 
-    fn loss(self, durability: Durability) -> ShardLoss {
+    fn loss(self, can_prove: bool) -> ShardLoss {
         let meets_every_majority =
             |voters: &BTreeSet<NodeId>| 2 * self.count(voters, LogIntegrity::Intact) >= voters.len();
         if self.0.is_empty() {
             ShardLoss::All
-        } else if durability == Durability::Fsync && self.holds_for_all_voters(meets_every_majority) {
+        } else if can_prove && self.holds_for_all_voters(meets_every_majority) {
             ShardLoss::None
         } else {
             ShardLoss::Recent
@@ -116,12 +136,13 @@ impl Catalog {
     /// The plan for a cluster whose controller has survived with this catalog. It gives up only the nodes of the shards that
     /// it continues.
     pub fn plan_shard_recovery(&self, survivors: &Survivors) -> RecoveryPlan {
+        let survivors = &survivors.without_set_aside(self);
         let is_lost = |node: &NodeId| !survivors.nodes.contains(node);
-        let is_damaged = |shard: &Shard| {
+        let is_being_created = |shard: &Shard| {
             let has_fence = survivors.of(shard.group).0.iter().any(|it| it.integrity != LogIntegrity::Intact);
-            has_fence || shard.hosts().any(|host| is_lost(&host))
+            shard.state == ShardState::Opening && !has_fence && !shard.hosts().any(|host| is_lost(&host))
         };
-        let mut plan = self.plan_shards(survivors, is_damaged);
+        let mut plan = self.plan_shards(survivors, Age::Current, |shard| !is_being_created(shard));
         // No client has seen such a shard, so it has no records.
         let unopened = plan.shards.iter_mut().filter(|shard| shard.state == ShardState::Opening);
         unopened.for_each(|shard| shard.loss = ShardLoss::None);
@@ -132,7 +153,7 @@ impl Catalog {
 
     /// The plan for a cluster that continues from this catalog, although the lost nodes may have had a newer one.
     pub(crate) fn plan_cluster_recovery(&self, survivors: &Survivors) -> RecoveryPlan {
-        let mut plan = self.plan_shards(survivors, |_| true);
+        let mut plan = self.plan_shards(survivors, Age::Unknown, |_| true);
         for (group, replicas) in survivors.replicas.range(self.next_group..) {
             plan.set_aside.extend(replicas.iter().map(|replica| SetAsideReplica { node: replica.node, group: *group }));
         }
@@ -146,14 +167,14 @@ impl Catalog {
         self.shards().filter(|(stream, _)| stream.status != StreamStatus::Deleting && stream.loading.is_none())
     }
 
-    fn plan_shards(&self, survivors: &Survivors, is_meant: impl Fn(&Shard) -> bool) -> RecoveryPlan {
+    fn plan_shards(&self, survivors: &Survivors, age: Age, is_meant: impl Fn(&Shard) -> bool) -> RecoveryPlan {
         let mut plan = RecoveryPlan { term: survivors.term_max.saturating_add(TERMS_SKIPPED), ..Default::default() };
         for (stream, shard) in self.recoverable_shards().filter(|(_, shard)| is_meant(shard)) {
             let (group, surviving) = (shard.group, survivors.of(shard.group));
             if surviving.can_elect() {
                 continue;
             }
-            let loss = surviving.loss(stream.durability);
+            let loss = surviving.loss(age == Age::Current && stream.durability == Durability::Fsync);
             // The most complete log may lack the result of a compaction, whose input another replica still has.
             let may_lack_base = loss == ShardLoss::Recent && stream.settings.compaction().is_some();
             let best_trimmed_index = surviving.0.first().map_or(0, |best| best.trimmed_index);

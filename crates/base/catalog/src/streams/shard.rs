@@ -40,7 +40,7 @@ pub struct Shard {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered_on: Option<NodeId>,
     /// The Raft term in which that replica continues; 0 after a recovery below feature level 7.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "crate::jobs::is_zero")]
     pub recovery_term: u64,
     /// Whether it accepts no more records, because lost ones may have had its next sequence numbers or offsets.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -54,10 +54,6 @@ pub struct Shard {
     /// Where it begins to count, in a topic.
     #[serde(default, skip_serializing_if = "ShardOffsets::is_default")]
     pub offsets: ShardOffsets,
-}
-
-fn is_zero(term: &u64) -> bool {
-    *term == 0
 }
 
 /// The state of a shard.

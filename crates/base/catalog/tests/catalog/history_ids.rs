@@ -1,13 +1,14 @@
 //! Restores, failovers and recoveries give shard ids that no other history has, and topics may continue after a gap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, OFFSET_GAP_MAX, Refusal, Step,
-    StreamDefinition, StreamSettings, Survivors, create,
+    StreamDefinition, StreamSettings, create,
 };
-use thalweg_types::{NodeId, Partitions, ShardId, UnixMillis};
+use thalweg_types::{Partitions, ShardId, UnixMillis};
 
+use crate::recovery::recovered_on_node_3;
 use crate::support::*;
 
 pub(crate) const PARTITIONS: Partitions = Partitions(4);
@@ -82,19 +83,7 @@ fn a_restore_below_level_5_gives_the_ids_that_older_nodes_compute() {
 #[test]
 fn two_recoveries_from_one_disk_share_no_shard_id() {
     let before = at_level(cluster_with_stream(2), FeatureLevel::OWNERSHIP);
-    let [first, second] = [1, 2].map(|hour| {
-        let survivors = Survivors {
-            cluster_id: format!("c{hour}"),
-            founder: NodeId(3),
-            nodes: [NodeId(3)].into(),
-            holders: before.shards().map(|(_, shard)| (shard.group, ids(&[3]))).collect(),
-            fenced: BTreeMap::new(),
-            now: at_hour(hour),
-        };
-        let mut after = before.recovered(&survivors).unwrap().0;
-        open(&mut after);
-        open_ids(&after)
-    });
+    let [first, second] = [1, 2].map(|hour| open_ids(&recovered_on_node_3(&before, at_hour(hour))));
     assert!(first.len() == 2 && first.is_disjoint(&second), "{first:?} {second:?}");
 }
 

@@ -1,15 +1,14 @@
 //! Adding partitions to a topic, and converting a stream into a topic.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, Outcome, Refusal, ReshardKind, Rules, Step,
-    StreamDefinition, StreamSettings, StreamStatus, Survivors, create, reshard, rollback, scale,
+    StreamDefinition, StreamSettings, StreamStatus, create, reshard, rollback, scale,
 };
-use thalweg_types::{HashKey, NodeId, Partition, PartitionLayout, Partitions, ShardId};
+use thalweg_types::{HashKey, Partition, PartitionLayout, Partitions, ShardId};
 
 use crate::history_ids::at_level;
+use crate::recovery::recovered_on_node_3;
 use crate::support::*;
 
 fn empty_cluster() -> Catalog {
@@ -237,15 +236,7 @@ fn a_recovery_and_a_rollback_complete_a_running_change() {
     let catalog = &mut cluster_with(Some(3), 3);
     set(catalog, 6).unwrap();
     replace_one_shard(catalog);
-    let survivors = Survivors {
-        cluster_id: "c2".to_owned(),
-        founder: NodeId(3),
-        nodes: [NodeId(3)].into(),
-        holders: catalog.shards().map(|(_, shard)| (shard.group, ids(&[3]))).collect(),
-        fenced: BTreeMap::new(),
-        now: at_hour(2),
-    };
-    let recovered = &mut catalog.recovered(&survivors).unwrap().0;
+    let recovered = &mut recovered_on_node_3(catalog, at_hour(2));
     ask(catalog, CatalogOperation::BeginRollback { request: 1, offset_gap: None }, at_hour(2)).unwrap();
     for catalog in [recovered, catalog] {
         finish(catalog);

@@ -8,7 +8,7 @@ use thalweg_catalog::{
     RecoveryPlan, Refusal, SetAsideReplica, Shard, ShardLoss, Step, SurvivingReplica, Survivors, desired_replicas,
     recovery, reshard,
 };
-use thalweg_types::{GroupId, NodeId, ShardId, StreamId};
+use thalweg_types::{GroupId, NodeId, ShardId, StreamId, UnixMillis};
 
 use crate::support::*;
 
@@ -28,8 +28,19 @@ fn survivors(catalog: &Catalog, nodes: &[u64]) -> Survivors {
 }
 
 fn recover_controller(catalog: &Catalog, survivors: &Survivors) -> (Catalog, RecoveryPlan) {
+    recover_controller_at(catalog, survivors, at_hour(2))
+}
+
+/// The catalog once node 3 has continued alone, and its shards are replaced.
+pub(crate) fn recovered_on_node_3(catalog: &Catalog, now: UnixMillis) -> Catalog {
+    let (mut after, _) = recover_controller_at(catalog, &survivors(catalog, &[3]), now);
+    settle(&mut after, &[]);
+    after
+}
+
+fn recover_controller_at(catalog: &Catalog, survivors: &Survivors, now: UnixMillis) -> (Catalog, RecoveryPlan) {
     let founder = *survivors.nodes.first().unwrap();
-    let new = NewController { former_id: "c1".to_owned(), cluster_id: "c2".to_owned(), founder, now: at_hour(2) };
+    let new = NewController { former_id: "c1".to_owned(), cluster_id: "c2".to_owned(), founder, now };
     let (after, plan) = catalog.recovered(&new, survivors).unwrap();
     after.check().unwrap();
     assert_eq!(Catalog::decode(&after.encode()).unwrap(), after);
@@ -149,9 +160,36 @@ fn one_of_two_replicas_proves_that_nothing_is_missing_unless_it_is_fenced() {
     assert!(desired_replicas(&after, kept)[0].writable);
     let returns = Command::ChangeNode { node: lost, change: NodeChange::MarkAlive, now: at_hour(3) };
     assert_eq!(after.apply(&returns), Err(Refusal::NodeExcluded { node: lost }));
+    assert_eq!(after.cluster().unwrap().lossy_recoveries, 0);
+
+    let (_, plan) = recover_controller(&before, &left);
+    assert_eq!(losses(&plan), [ShardLoss::Recent], "the other replica may have been recovered without this one");
 
     left.replicas.values_mut().flatten().for_each(|replica| replica.integrity = LogIntegrity::InDoubt);
-    assert_eq!(losses(&before.plan_shard_recovery(&left)), [ShardLoss::Recent]);
+    let (after, plan) = recover_shards(&before, &left);
+    assert_eq!((losses(&plan), after.cluster().unwrap().lossy_recoveries), (vec![ShardLoss::Recent], 1));
+}
+
+#[test]
+fn a_shard_is_recovered_if_its_nodes_run_but_have_lost_its_log() {
+    let before = cluster_with_stream(1);
+    let left = Survivors { replicas: [].into(), ..survivors(&before, &[1, 2, 3]) };
+    let (_, plan) = recover_shards(&before, &left);
+    assert_eq!((losses(&plan), plan.lost_nodes), (vec![ShardLoss::All], vec![]));
+}
+
+#[test]
+fn a_second_recovery_does_not_use_a_replica_that_the_first_has_set_aside() {
+    let mut catalog = cluster_with_stream(1);
+    let aside = SetAsideReplica { node: NodeId(2), group: shard(&catalog, 0).group };
+    catalog
+        .apply(&change(RecoveryChange::Recover(RecoveryPlan { set_aside: vec![aside], ..Default::default() })))
+        .unwrap();
+    for recover in [recover_shards, recover_controller] {
+        let hosts = |nodes| recover(&catalog, &survivors(&catalog, nodes)).1.shards[0].hosts.clone();
+        assert_eq!(hosts(&[2, 3]), ids(&[3]));
+        assert_eq!(hosts(&[2]), ids(&[2]), "it is the last copy");
+    }
 }
 
 #[test]

@@ -120,7 +120,7 @@ pub(crate) fn reshard_now(catalog: &mut Catalog, kind: ReshardKind, now: UnixMil
 }
 
 pub(crate) fn plan(catalog: &Catalog, kind: ReshardKind, now: UnixMillis) -> Command {
-    let placement = placement::place(catalog, kind.child_count(), 3, 1);
+    let placement = placement::place(catalog, kind.child_count(), stream(catalog).replication, 1);
     Command::PlanReshard { stream: name("s"), kind, cause: ReshardCause::Requested, placement, rules: Rules::Free, now }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod find;
 pub(crate) mod foreign_seeds;
 pub(crate) mod local;
 mod merge;
+mod recovery_watch;
 mod trust;
 
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use std::time::Duration;
 
 use thalweg_catalog::ReplicaReports;
 use thalweg_proto::peer::join_response;
-use thalweg_raft::RaftGroups;
 use thalweg_types::{Backoff, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ use tracing::{debug, error, info};
 
 use crate::Problems;
 use crate::membership::place::Place;
-use crate::membership::{Membership, Refused, bootstrap, join, recovery};
+use crate::membership::{Membership, Refused, bootstrap, join};
 use crate::node::Node;
 use attach::Ended;
 
@@ -37,10 +37,6 @@ use attach::Ended;
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
 /// A registration without an answer for this long is tried again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the controller is out of contact before the node asks whether the cluster was recovered without it.
-const RECOVERY_WAIT: Duration = Duration::from_secs(10);
-/// The same if this node and another have refused each other since: the other may belong to the recovered cluster.
-const REFUSED_RECOVERY_WAIT: Duration = Duration::from_secs(1);
 
 /// What the connection to the controller needs besides the node.
 pub(crate) struct Agent {
@@ -66,55 +62,36 @@ pub(crate) fn refuse(node: NodeId, membership: &watch::Sender<Membership>, reaso
 
 /// Returns only if the cluster refuses the node for good.
 async fn belong_and_follow(agent: &Agent) -> Result<(), Refused> {
+    let cluster_id = bootstrap::wait_for_cluster(&agent.node, &agent.membership).await?;
+    tokio::select! {
+        biased;
+        ended = recovery_watch::until_recovered(&agent.node, &cluster_id) => ended?,
+        ended = follow_leaders(agent, &cluster_id) => ended?,
+    }
+    // The node restarts to follow the recovered cluster.
+    std::future::pending().await
+}
+
+async fn follow_leaders(agent: &Agent, cluster_id: &str) -> Result<(), Refused> {
     let Agent { node, membership, .. } = agent;
-    let cluster_id = bootstrap::wait_for_cluster(node, membership).await?;
-    let (mut contact, mut hint, mut failures) = (Contact::new(&node.groups), None, 0_u32);
+    let (mut is_joined, mut hint, mut failures) = (false, None, 0_u32);
     let mut avoid: Option<String> = None;
     loop {
         let began = Instant::now();
         let leader = match hint.take() {
             Some(hint) => Some(hint),
-            None => find::leader(node, &cluster_id, avoid.as_deref()).await,
+            None => find::leader(node, cluster_id, avoid.as_deref()).await,
         };
         match &leader {
-            Some(leader) => hint = join_and_follow(agent, leader, &cluster_id, &mut contact).await?,
+            Some(leader) => hint = join_and_follow(agent, leader, cluster_id, &mut is_joined).await?,
             None => {
                 let reason = format!("no node of cluster {cluster_id} knows the leader of the controller");
-                still_waiting(membership, contact.joined, reason);
+                still_waiting(membership, is_joined, reason);
             }
-        }
-        if contact.lost_at.elapsed() >= contact.recovery_look(&node.groups) {
-            if recovery::follow(node, &cluster_id).await? {
-                std::future::pending::<()>().await;
-            }
-            contact.mark_lost(&node.groups);
         }
         avoid = leader;
         failures = if began.elapsed() > Duration::from_secs(1) { 0 } else { failures.saturating_add(1) };
         tokio::time::sleep(PAUSES.pause(failures)).await;
-    }
-}
-
-/// What this start of the node has had of the controller.
-struct Contact {
-    joined: bool,
-    /// When it was last attached, or last asked whether the cluster was recovered.
-    lost_at: Instant,
-    /// How often nodes had refused each other by then.
-    refusals: u64,
-}
-
-impl Contact {
-    fn new(groups: &RaftGroups) -> Contact {
-        Contact { joined: false, lost_at: Instant::now(), refusals: groups.peer_refusals() }
-    }
-
-    fn mark_lost(&mut self, groups: &RaftGroups) {
-        (self.lost_at, self.refusals) = (Instant::now(), groups.peer_refusals());
-    }
-
-    fn recovery_look(&self, groups: &RaftGroups) -> Duration {
-        if groups.peer_refusals() > self.refusals { REFUSED_RECOVERY_WAIT } else { RECOVERY_WAIT }
     }
 }
 
@@ -124,12 +101,12 @@ async fn join_and_follow(
     agent: &Agent,
     leader: &str,
     cluster_id: &str,
-    contact: &mut Contact,
+    is_joined: &mut bool,
 ) -> Result<Option<String>, Refused> {
     let node = &agent.node;
-    if !contact.joined {
+    if !*is_joined {
         match join_at(node, &agent.membership, leader, cluster_id).await? {
-            Joined::Accepted => contact.joined = true,
+            Joined::Accepted => *is_joined = true,
             Joined::Elsewhere(address) => return Ok(Some(address)),
             Joined::NotNow => return Ok(None),
         }
@@ -137,16 +114,13 @@ async fn join_and_follow(
     let Ended { elsewhere, why } = attach::follow(agent, leader).await;
     debug!(node = %node.id(), leader, why, "detached from the controller");
     // Other nodes may ask this one for the leader, which it does not know any more.
-    let was_attached = node.image.send_if_modified(|image| match image.controller_leader {
+    node.image.send_if_modified(|image| match image.controller_leader {
         Some(_) => {
             Arc::make_mut(image).controller_leader = None;
             true
         }
         None => false,
     });
-    if was_attached {
-        contact.mark_lost(&node.groups);
-    }
     Ok(elsewhere)
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Facts {
 #[derive(Clone, Debug)]
 pub(crate) enum Heard {
     /// A node answered.
-    Node(Disk),
+    Node(Box<Disk>),
     /// The two sides do not accept each other's certificates.
     WrongCertificate(String),
     /// Nothing answered, or something that is no node.
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     fn disk(node: u64, fence: SurveyFence) -> Disk {
-        let logs = vec![LogEnd { group: 0, term: 1, index: 9, fence: fence.into() }];
+        let logs = vec![LogEnd { group: 0, term: 1, index: 9, fence: fence.into(), ..LogEnd::default() }];
         let run = Some(SurveyRun { node_id: node, starts: 5, token: 5 });
         let survey =
             SurveyResponse { node_id: node, cluster_id: "c".to_owned(), logs, run, ..SurveyResponse::default() };
@@ -183,16 +183,16 @@ mod tests {
     }
 
     fn sound(node: u64) -> Heard {
-        Heard::Node(disk(node, SurveyFence::Unspecified))
+        Heard::Node(disk(node, SurveyFence::Unspecified).into())
     }
 
     fn fenced(node: u64, fence: SurveyFence) -> Heard {
-        Heard::Node(disk(node, fence))
+        Heard::Node(disk(node, fence).into())
     }
 
     fn of_cluster(cluster: &str, mut disk: Disk) -> Heard {
         disk.survey.cluster_id = cluster.to_owned();
-        Heard::Node(disk)
+        Heard::Node(disk.into())
     }
 
     /// Node 1 of three voters, and what it hears of the others.
@@ -215,7 +215,12 @@ mod tests {
         leader.survey.leads_controller = true;
         let cases = [
             ("an election", heard(sound(2), sound(3)), "", "3 of the controller's 3 voters can vote"),
-            ("only this node has no leader", heard(sound(2), Heard::Node(leader)), "", "node 3 leads the controller"),
+            (
+                "only this node has no leader",
+                heard(sound(2), Heard::Node(leader.into())),
+                "",
+                "node 3 leads the controller",
+            ),
             ("lost nodes", heard(silent(), silent()), "silent silent", "start the missing nodes with their disks"),
             ("wrong certificates", heard(certificate(), certificate()), "certificate certificate", "tls.certificate"),
             (
@@ -237,7 +242,7 @@ mod tests {
                 "correct any addresses",
             ),
             ("another node has the address", heard(sound(3), silent()), "foreign silent", "correct any addresses"),
-            ("a copy", heard(silent(), Heard::Node(copy)), "silent foreign", "correct any addresses"),
+            ("a copy", heard(silent(), Heard::Node(copy.into())), "silent foreign", "correct any addresses"),
         ];
         for (case, facts, obstacles, remedy) in cases {
             let found = diagnose(&facts);

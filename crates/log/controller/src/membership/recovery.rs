@@ -113,13 +113,21 @@ pub(crate) fn former(node: &Node, id: &str) -> Option<FormerCluster> {
 /// Answers a node that may not know that its cluster was recovered.
 pub(crate) fn answer(node: &Node, request: &AdoptRequest) -> AdoptResponse {
     contacts::remember(node, request.caller.as_ref());
-    let Some(former) = former(node, &request.cluster_id) else { return AdoptResponse::default() };
     let (caller, cluster_id) = (NodeId(request.node_id), node.keeper.cluster_id());
+    let refused = Refusal::NodeExcluded { node: caller }.to_string();
+    let excluded = AdoptResponse { recovered: true, refused, ..AdoptResponse::default() };
+    // The caller may have begun a recovery that no other node has heard of, so that the operator ran another one.
+    let mut formers = [&request.cluster_id].into_iter().chain(&request.former_ids).filter_map(|id| former(node, id));
+    if formers.any(|former| former.lost_nodes.contains(&caller)) {
+        return excluded;
+    }
+    if former(node, &request.cluster_id).is_none() {
+        return AdoptResponse::default();
+    }
     let catalog = newest_in_memory(node);
     // A node that the recovery has not found would delete the replicas that the catalog does not know.
-    if former.lost_nodes.contains(&caller) || catalog.node(caller).is_none_or(|known| known.is_excluded) {
-        let refused = Refusal::NodeExcluded { node: caller }.to_string();
-        return AdoptResponse { recovered: true, refused, ..AdoptResponse::default() };
+    if catalog.node(caller).is_none_or(|known| known.is_excluded) {
+        return excluded;
     }
     let voters = catalog.controller_voters().iter();
     let member = |voter: &NodeId| Some(FoundingMember { node_id: voter.0, peer_address: node.peer_address(*voter)? });
@@ -136,18 +144,31 @@ pub(crate) fn answer(node: &Node, request: &AdoptRequest) -> AdoptResponse {
 
 /// Asks the other nodes whether the cluster was recovered, and saves what this node has to do.
 async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
-    let addresses = addresses(node);
-    let request =
-        || AdoptRequest { cluster_id: cluster_id.to_owned(), node_id: node.id().0, caller: own_contact(node) };
+    let (addresses, catalog) = (addresses(node), newest_in_memory(node));
+    let former_ids = catalog.cluster().into_iter().flat_map(|it| &it.former).map(|former| former.id.clone());
+    let is_member = |address: &str| catalog.nodes().any(|known| !known.is_gone() && known.peer_address == address);
     let mut asked: FuturesUnordered<_> = addresses
         .iter()
-        .map(|address| async move {
-            let mut peer = node.dialer.peer(address).ok()?;
-            Some(timeout(ANSWER_TIMEOUT, peer.adopt(request())).await.ok()?.ok()?.into_inner())
+        .map(|address| {
+            let request = AdoptRequest {
+                cluster_id: cluster_id.to_owned(),
+                node_id: node.id().0,
+                caller: own_contact(node),
+                // Otherwise an excluded node that has recovered by itself could exclude the real cluster in turn.
+                former_ids: if is_member(address) { former_ids.clone().collect() } else { Vec::new() },
+            };
+            async move {
+                let mut peer = node.dialer.peer(address).ok()?;
+                Some(timeout(ANSWER_TIMEOUT, peer.adopt(request)).await.ok()?.ok()?.into_inner())
+            }
         })
         .collect();
     while let Some(answer) = asked.next().await {
         let Some(answer) = answer.filter(|answer| answer.recovered) else { continue };
+        // A node that no cluster has accepted yet has no data, and only has to ask its seeds again.
+        if node.keeper.get().cluster.is_none() {
+            return Ok(true);
+        }
         if !answer.refused.is_empty() {
             return Err(Refused(answer.refused));
         }
@@ -170,9 +191,9 @@ fn save(keeper: &Keeper, recovery: PendingRecovery) -> Result<(), Refused> {
     saved.map_err(|error| Refused(error.to_string()))
 }
 
-/// For a node that finds no leader of the controller: if the cluster was recovered, starts this node again to follow.
+/// If the cluster was recovered, starts this node again to follow.
 pub(crate) async fn follow(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
-    let follows = node.keeper.get().cluster.is_some() && ask(node, cluster_id).await?;
+    let follows = ask(node, cluster_id).await?;
     if follows {
         info!(node = %node.id(), "the cluster was recovered; restarting to rejoin it");
         node.restart.send_replace(true);
@@ -181,10 +202,12 @@ pub(crate) async fn follow(node: &Node, cluster_id: &str) -> Result<bool, Refuse
 }
 
 /// Carries out what a recovery has left to this start. A node that was away learns here whether its cluster was
-/// recovered: the lost nodes could otherwise elect a leader among themselves.
+/// recovered: the lost nodes could otherwise elect a leader among themselves, and a founder that has crashed could carry
+/// out a recovery that another one has replaced.
 pub(crate) async fn before_groups_open(node: &Node) -> Result<(), Refused> {
     let identity = node.keeper.get();
-    if let (None, Some(belonging)) = (&identity.recovery, &identity.cluster) {
+    let is_following = identity.recovery.as_ref().is_some_and(|recovery| recovery.catalog.is_none());
+    if let Some(belonging) = identity.cluster.filter(|_| !is_following) {
         ask(node, &belonging.cluster_id).await?;
     }
     while let Some(recovery) = node.keeper.get().recovery {

@@ -51,7 +51,7 @@ impl ClusterApi {
             node_id: Some(node.0),
             text: format!("node {node}: {text}"),
         };
-        description.obstacles.extend(image.lost_majorities().into_iter().map(obstacle));
+        description.obstacles.extend(image.lost_majorities(&self.node().reached()).into_iter().map(obstacle));
         Ok(description)
     }
 

@@ -71,7 +71,7 @@ impl ClusterApi {
             }
             let newer = |image: &ClusterImage| (image.catalog.revision() > answer.revision).then_some(());
             let late = |image: &ClusterImage| {
-                if let Some(why) = image.lost_majorities().remove(&node) {
+                if let Some(why) = image.lost_majorities(&self.node().reached()).remove(&node) {
                     return format!("node {node} is marked dead, but cannot be removed: {why}");
                 }
                 let (replicas, _) = present::load(image, node);
@@ -127,15 +127,20 @@ impl ClusterService for ClusterApi {
         });
         let age_ms = image.catalog.cluster().map_or(0, |it| self.mutator.node.now().0.saturating_sub(it.formed_at.0));
         let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms));
-        let warnings = warnings.chain(recover::set_aside_warning(&image.catalog)).collect();
-        let lost_majorities = image.lost_majorities();
+        let mut warnings = Vec::from_iter(warnings.chain(recover::set_aside_warning(&image.catalog)));
+        let mut absences = image.lost_majorities(&reached);
+        for (id, notice) in image.catalog.nodes().filter_map(|it| Some((it.id, recover::exclusion_notice(it)?))) {
+            match present::load(&image, id) {
+                (0, _) => warnings.push(format!("node {id}: {notice}")),
+                _ => drop(absences.entry(id).or_insert(notice)),
+            }
+        }
         let node = |known: &thalweg_catalog::Node| {
             let (replica_count, leader_count) = present::load(&image, known.id);
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
             let shown = present::node(&image, known);
             let failing = reported.iter().filter(|problem| problem.node_id == known.id.0 && !problem.is_warning);
-            let problems =
-                failing.map(|problem| &problem.text).chain(lost_majorities.get(&known.id)).cloned().collect();
+            let problems = failing.map(|problem| &problem.text).chain(absences.get(&known.id)).cloned().collect();
             // Without a leader the image keeps its last connections, until this node has asked the others itself.
             let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
             thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
@@ -145,6 +150,7 @@ impl ClusterService for ClusterApi {
             nodes: image.catalog.nodes().map(node).collect(),
             controller_leader: image.controller_leader.map_or(0, |leader| leader.0),
             revision: image.catalog.revision(),
+            lossy_recoveries: image.catalog.cluster().map_or(0, |cluster| cluster.lossy_recoveries),
             account: Some(wire::to_account(&image.catalog)),
             under_replicated_shards: Some(presence.under_replicated()),
             kinesis_account: self.mutator.node.options.kinesis_account.clone(),

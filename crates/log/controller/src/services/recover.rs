@@ -9,7 +9,7 @@ mod discovery;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, RecoveryChange};
+use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, NodeState, RecoveryChange};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::peer::{RefoundRequest, RefoundResponse};
 use thalweg_proto::v1::{DiscardSetAsideResponse, RecoverClusterRequest, RecoverClusterResponse};
@@ -34,7 +34,9 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 
 const NO_CATALOG: &str = "no responding node has a copy of the catalog: start a node that was a voter of the controller, or \
                           that has run this version with a leader. If there is none, stop the nodes, and save their records \
-                          with `thalweg admin extract`";
+                          with `thalweg admin extract`. Do not recover with an earlier version, which would delete them";
+const PLAN_CHANGED: &str = "the set of reachable nodes has changed since the recovery plan was shown, or what they would \
+                            lose has: run the command again to see the new plan";
 
 pub(super) async fn recover(
     mutator: &Mutator,
@@ -61,15 +63,18 @@ pub(super) async fn recover(
     let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
     let is_confirmed = !confirmed.is_empty();
     if is_confirmed && confirmed != plan.members.iter().map(|disk| disk.node()).collect() {
-        return Err(refused(
-            "the set of reachable nodes has changed since the recovery plan was shown: run the command again to see \
-             the new plan",
-        ));
+        return Err(refused(PLAN_CHANGED));
     }
-    let of_plan = match current {
-        Some(catalog) => recover_shards(mutator, &catalog, &plan, is_confirmed).await?,
-        None => recover_controller(node, cluster_id, &plan, is_confirmed).await?,
+    let run = async |is_confirmed| match &current {
+        Some(catalog) => recover_shards(mutator, catalog, &plan, is_confirmed).await,
+        None => recover_controller(node, cluster_id.clone(), &plan, is_confirmed).await,
     };
+    if let Some(shown) = &request.confirmed
+        && *shown != outcome::summary(&run(false).await?)
+    {
+        return Err(refused(PLAN_CHANGED));
+    }
+    let of_plan = run(is_confirmed).await?;
     Ok(outcome::with_disks(of_plan, &plan))
 }
 
@@ -199,6 +204,17 @@ pub(super) fn set_aside_warning(catalog: &Catalog) -> Option<String> {
             "a recovery has set replicas aside ({}), and no stream has their records. Save those with `thalweg admin \
              extract`, and then run `thalweg admin discard-set-aside`",
             counts.join(", ")
+        )
+    })
+}
+
+/// What is left to do for a node that a recovery has excluded; `None` once it is removed.
+pub(super) fn exclusion_notice(node: &thalweg_catalog::Node) -> Option<String> {
+    (node.is_excluded && node.state != NodeState::Removed).then(|| {
+        format!(
+            "a recovery has excluded it, so it cannot return. Add nodes if too few are left for the replicas of your \
+             streams, and then run `thalweg admin remove {}`",
+            node.id
         )
     })
 }

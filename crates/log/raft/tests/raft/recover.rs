@@ -50,7 +50,7 @@ async fn the_most_complete_survivor_continues_with_all_it_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_without_a_surviving_replica_continues_with_an_empty_log() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = Cluster::start(1).await;
     cluster.node(1).groups.continue_alone(ID, 100).await.unwrap();
     let group = cluster.open(1, 1, &[]).await;
     leader_of([&group]).await;

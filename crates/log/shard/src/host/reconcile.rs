@@ -196,6 +196,10 @@ async fn remove(host: &Arc<Host>, group: GroupId) -> Result<(), String> {
         host.held.lock().remove(&group);
         return Ok(());
     }
+    if host.is_needed.get().is_some_and(|is_needed| is_needed(group)) {
+        stop(host, group).await;
+        return Err("the replica stays until most of its shard's nodes are connected".to_owned());
+    }
     let replica = host.running.read().by_group.get(&group).cloned();
     tracing::info!(%group, was_running = replica.is_some(), "deleting a released replica");
     replica.iter().for_each(|replica| replica.mark_removed());

@@ -58,7 +58,7 @@ pub(super) async fn run(args: ExtractArgs) -> anyhow::Result<()> {
 }
 
 async fn list(node: &StoppedNode, format: Format) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["GROUP", "STREAM", "SHARD", "STATE", "ENTRIES", "FIRST KEY"]);
+    let mut listing = Listing::new(&["GROUP", "STREAM", "SHARD", "STATE", "LOG ENTRIES", "FIRST KEY"]);
     for replica in node.replicas() {
         let (stream, shard) = replica.shard.as_ref().map(|it| (it.stream.to_string(), it.id.to_string())).unzip();
         let state = match &stream {
@@ -91,9 +91,15 @@ async fn print_records(node: &StoppedNode, group: GroupId, args: &ExtractArgs) -
         return Err(Failure::new(Exit::NotFound, text).into());
     };
     let shard = shard.as_ref();
-    if let Some((after, shard)) = args.after.zip(shard).filter(|(after, shard)| after.shard() != shard.id) {
-        let text = format!("--after is a sequence number of {}, but this is a replica of {}", after.shard(), shard.id);
+    let is_foreign = |(after, shard): &(SequenceNumber, &StoredShard)| {
+        (after.shard(), after.created_secs()) != (shard.id, shard.created_at.secs())
+    };
+    if let Some((_, shard)) = args.after.zip(shard).filter(is_foreign) {
+        let text = format!("--after is not a sequence number of this replica's shard, {}/{}", shard.stream, shard.id);
         return Err(Failure::usage(text).into());
+    }
+    if let first @ 2.. = log.indexes().start {
+        tell(&format!("the records before log entry {first} have expired, were compacted, or are in tiered storage"));
     }
     let keys = args.encryption_key_file.as_deref().map(|path| {
         WithdrawnReader::with_key_file(path).with_context(|| format!("cannot use the key file {}", path.display()))

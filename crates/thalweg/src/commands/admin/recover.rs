@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 use thalweg_cli::confirm;
-use thalweg_client::{DiskContents, NodeId, Recovery, RecoveryDisk, SetAsideReplica, ShardId, StreamName};
+use thalweg_client::{CallError, DiskContents, NodeId, Recovery, RecoveryDisk, SetAsideReplica, ShardId, StreamName};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::NODES_COMMAND;
@@ -18,8 +18,6 @@ const CONFIRMATION: &str = "recover";
 /// How long the plan, and then the recovery, may take if --timeout is not given.
 const WAIT_DEFAULT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(500);
-/// How long a cluster without a leader has to list its streams.
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most shards or replicas whose names are shown; the JSON output has all.
 const NAMES_MAX: usize = 10;
 
@@ -62,17 +60,16 @@ pub(crate) struct DiscardArgs {
 pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     let patience = args.connect.patience(None, WAIT_DEFAULT);
+    // A wrong endpoint should not take as long as a plan may. A node without a controller may refuse this call.
+    let reached = connection.wait("connecting", connection.client().cluster().describe()).await;
+    if let Err(error @ CallError::Unreachable { .. }) = reached {
+        return Err(error.into());
+    }
     // Each lost node may take seconds to be recognised, and each survivor reads the ends of its logs.
     let cluster = connection.client().with_request_timeout(patience).cluster();
     let left_out = Vec::from_iter(args.leave_out.iter().copied().map(NodeId));
     let plan = connection.wait("checking what each node stores", cluster.plan_recovery_without(&left_out)).await?;
     show(&plan, &args)?;
-    if !plan.uncertain_shards.is_empty() {
-        let compacted = compacted_topics(&connection).await;
-        if let Some(warning) = compaction_warning(&plan.uncertain_shards, compacted) {
-            tell(&warning);
-        }
-    }
     confirmed(&plan, args.yes)?;
     connection.change("recovering the cluster", NODES_COMMAND, cluster.recover(&plan)).await?;
     let finished = connection.wait("waiting for the recovery", timeout(patience, finished(&connection, &plan)));
@@ -92,8 +89,13 @@ fn conclusion(plan: &Recovery) -> String {
         false => format!("recovered from node {}", plan.founder),
     };
     if !plan.lost_nodes.is_empty() {
-        text += "; add nodes if too few are left for the missing replicas, and then run `thalweg admin remove NODE` for \
-                 each excluded node";
+        let commands = Vec::from_iter(plan.lost_nodes.iter().map(|node| format!("`thalweg admin remove {node}`")));
+        text += "; add nodes if too few are left for the missing replicas, and then run ";
+        text += &commands.join(" and ");
+    }
+    if may_lack_records(plan) {
+        text += ". If you have backups, the last one from before the loss may have missing records: `thalweg backup ls` \
+                 lists it";
     }
     if !plan.set_aside.is_empty() {
         text += ". `thalweg admin extract` prints the records of the replicas that are set aside";
@@ -112,26 +114,6 @@ pub(super) async fn discard_set_aside(args: DiscardArgs) -> anyhow::Result<()> {
         discarded => tell(&format!("discarded {}", replicas(discarded))),
     }
     Ok(())
-}
-
-/// `None` if the cluster cannot list its streams.
-async fn compacted_topics(connection: &Connection) -> Option<Vec<StreamName>> {
-    let streams = timeout(LIST_TIMEOUT, connection.watcher().streams().list()).await.ok()?.ok()?;
-    Some(streams.into_iter().filter(|stream| stream.settings.kafka.is_compacted()).map(|stream| stream.name).collect())
-}
-
-/// A lagging replica of a compacted topic can lack old records too.
-fn compaction_warning(uncertain: &[(StreamName, ShardId)], compacted: Option<Vec<StreamName>>) -> Option<String> {
-    let mut affected = uncertain.to_vec();
-    affected.retain(|(stream, _)| compacted.as_ref().is_none_or(|topics| topics.contains(stream)));
-    let condition = if compacted.is_some() { "because" } else { "if" };
-    (!affected.is_empty()).then(|| {
-        format!(
-            "warning: {condition} they belong to compacted topics, these shards may lack keys of any age ({}); after \
-             the recovery, compare such topics with a backup or with the source of their data",
-            shards(&affected)
-        )
-    })
 }
 
 fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
@@ -174,10 +156,16 @@ fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
     Ok(print_facts(args.output.format(), &facts, &whole)?)
 }
 
+fn may_lack_records(plan: &Recovery) -> bool {
+    !(plan.lost_shards.is_empty() && plan.uncertain_shards.is_empty())
+}
+
 fn missing(plan: &Recovery) -> String {
     let mut lines = plan.doubts.clone();
-    if !(plan.lost_shards.is_empty() && plan.uncertain_shards.is_empty()) {
-        lines.insert(0, "records of the shards that are listed above as lost or as lacking records".to_owned());
+    if may_lack_records(plan) {
+        let text = "records of the shards that are listed above as lost or as lacking records, and the checkpoints, \
+                    committed offsets and acknowledgements that were stored in those shards";
+        lines.insert(0, text.to_owned());
     }
     match (lines.is_empty(), plan.controller_survives) {
         (false, _) => lines.join("\n"),
@@ -197,20 +185,25 @@ fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
     let role = match &disk.left_out_because {
         Some(why) => format!("excluded: {why}"),
         None if disk.node == plan.founder && !plan.controller_survives => {
-            "continues, and the other nodes adopt its catalog".to_owned()
+            "continues, and has the newest catalog".to_owned()
         }
         None => "continues".to_owned(),
     };
     let Some(contents) = &disk.contents else { return role };
     let DiskContents { revision, controller_end, fence, shards, fenced_shards, newer_shards } = contents;
-    let mut parts = vec![role, format!("catalog at revision {revision}")];
+    let catalog = match revision {
+        0 => "no readable catalog".to_owned(),
+        revision => format!("catalog at revision {revision}"),
+    };
+    let mut parts = vec![role, catalog];
     parts.extend(
         controller_end.map(|(term, index)| format!("the controller's log ends at entry {index} of term {term}")),
     );
     parts.extend(fence.as_ref().map(|why| format!("it {why}")));
-    parts.push(format!(
-        "{shards} shard replicas, {fenced_shards} of them in doubt (they may lack entries, so they cannot vote)"
-    ));
+    parts.push(format!("{shards} shard replicas"));
+    if *fenced_shards > 0 {
+        parts.push(format!("{fenced_shards} replicas may have lost entries, so they cannot vote"));
+    }
     if *newer_shards > 0 {
         parts
             .push(format!("the newest entries of {newer_shards} shards exist only on this node, and stay on its disk"));
@@ -281,20 +274,5 @@ async fn finished(connection: &Connection, plan: &Recovery) {
     };
     while is_finished().await != Some(true) {
         sleep(POLL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_plan_warns_of_compacted_topics_that_may_lack_old_keys() {
-        let name = |name: &str| name.parse::<StreamName>().unwrap();
-        let uncertain = [(name("orders"), ShardId(0)), (name("prices"), ShardId(0))];
-        let warning = compaction_warning(&uncertain, Some(vec![name("prices")])).unwrap();
-        assert!(warning.contains("prices/") && !warning.contains("orders/"), "{warning}");
-        assert_eq!(compaction_warning(&uncertain, Some(vec![name("other")])), None);
-        assert!(compaction_warning(&uncertain, None).unwrap().contains("if they belong"));
     }
 }

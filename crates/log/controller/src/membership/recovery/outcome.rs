@@ -1,5 +1,7 @@
 //! The plan of a recovery as operators see it. Pure.
 
+use std::collections::BTreeSet;
+
 use thalweg_catalog::{Catalog, RecoveryPlan, SetAsideReplica, ShardLoss, StreamStatus};
 use thalweg_proto::v1::{self, RecoverClusterResponse, RecoveryDisk, ShardPlace};
 use thalweg_raft::Fence;
@@ -20,13 +22,37 @@ pub(crate) fn of_plan(catalog: &Catalog, plan: &RecoveryPlan) -> RecoverClusterR
         uncertain_shards: shards(ShardLoss::Recent),
         complete_shards: shards(ShardLoss::None),
         set_aside: plan.set_aside.iter().copied().map(set_aside).collect(),
-        doubts: interrupted_restores(catalog, plan).collect(),
+        doubts: compacted_topics(catalog, plan).into_iter().chain(interrupted_restores(catalog, plan)).collect(),
         ..RecoverClusterResponse::default()
     }
 }
 
 pub(crate) fn set_aside(replica: SetAsideReplica) -> v1::SetAsideReplica {
     v1::SetAsideReplica { node_id: replica.node.0, group: replica.group.0 }
+}
+
+pub(crate) fn summary(plan: &RecoverClusterResponse) -> v1::RecoverySummary {
+    v1::RecoverySummary {
+        lost_nodes: plan.lost_nodes.clone(),
+        controller_survives: plan.controller_survives,
+        lost_shards: plan.lost_shards.len() as u64,
+        uncertain_shards: plan.uncertain_shards.len() as u64,
+        set_aside: plan.set_aside.len() as u64,
+    }
+}
+
+/// A lagging replica of a compacted topic can lack old records too.
+fn compacted_topics(catalog: &Catalog, plan: &RecoveryPlan) -> Option<String> {
+    let streams = plan.groups_with(ShardLoss::Recent).filter_map(|group| Some(catalog.shard_of_group(group)?.0));
+    let compacted = streams.filter(|stream| stream.settings.compaction().is_some());
+    let names = Vec::from_iter(BTreeSet::from_iter(compacted.map(|stream| format!("`{}`", stream.name))));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the compacted topics {} may lack keys of any age: after the recovery, compare them with a backup or with the \
+             source of their data",
+            names.join(", ")
+        )
+    })
 }
 
 fn interrupted_restores(catalog: &Catalog, plan: &RecoveryPlan) -> impl Iterator<Item = String> {
@@ -64,7 +90,8 @@ pub(crate) fn with_disks(of_plan: RecoverClusterResponse, plan: &Plan<'_>) -> Re
     if !of_plan.controller_survives {
         all_doubts.push(format!(
             "the survivors cannot prove that revision {} is the newest catalog: streams, splits, merges and settings \
-             after it are lost, with the records of such shards that no survivor has",
+             after it are lost, with the records of such shards that no survivor has. If a retention was raised since, \
+             the older one deletes records at once",
             of_plan.revision
         ));
     }
