@@ -354,10 +354,19 @@ impl Run<'_> {
                 break;
             }
         }
+        set_back::note_recoveries(self.store, &self.cluster(), self.lossy_recoveries().await, self.how.now).await?;
         self.saved.set_back_ms = set_back::newest(self.store, &self.cluster()).await?;
         self.saved.streams.are_positions_outdated |= self.are_held_positions_overtaken().await?;
         self.saved.consistency = self.settle_positions(self.saved.set_back_ms);
         Ok(())
+    }
+
+    /// A cluster that cannot describe itself yields at most a partial backup, which replaces no earlier one.
+    async fn lossy_recoveries(&self) -> u64 {
+        match self.how.schedule {
+            Some(schedule) => schedule.lossy_recoveries,
+            None => self.outage.impatient(self.client).cluster().describe().await.map_or(0, |it| it.lossy_recoveries),
+        }
     }
 
     /// Makes the next pass copy streams whose objects have vanished, without relying on any earlier listing.

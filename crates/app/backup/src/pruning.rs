@@ -69,7 +69,12 @@ fn counts(backup: &Backup) -> bool {
 }
 
 fn replaces(newer: &Backup, older: &Backup) -> bool {
-    counts(newer) && is_alike(newer, older) && (older.has_replica_warnings() || !newer.has_replica_warnings())
+    // After a rollback or a recovery, the older backup has records that the cluster has lost.
+    let is_same_history = newer.set_back_ms == older.set_back_ms;
+    counts(newer)
+        && is_alike(newer, older)
+        && is_same_history
+        && (older.has_replica_warnings() || !newer.has_replica_warnings())
 }
 
 /// Whether two backups were made by the same command: of all streams, or of the same ones.

@@ -1,8 +1,10 @@
-//! Notices that the log of a shard is not the one that earlier backups have copied: the disks were set back to a snapshot, or
-//! a copy of the cluster has made backups here. Log indexes and the ids of streams are then given a second time.
+//! Notices that the log of a shard is not the one that earlier backups have copied: the disks were set back to a snapshot, a
+//! recovery has lost records, or a copy of the cluster has made backups here. Log indexes and the ids of streams are then
+//! given a second time.
 //!
 //! ```text
 //! set-backs/<cluster>/<milliseconds>      when a backup has noticed it; standbys stop at it
+//! recoveries/<cluster>/<count>            so many recoveries with a loss of records have been noticed
 //! ```
 //! Holds: objects of another log end after all that both logs share. So it is enough to compare the object that reaches
 //! furthest, and to continue backwards while they differ. Whole shards, and records that a backup only refers to, have no
@@ -22,7 +24,7 @@ use crate::location::{Store, StoreError};
 use crate::manifest::StreamContent;
 use crate::source::ShardSource;
 use crate::tiered::TieredPart;
-use crate::{BackupError, Memory, compacted, records};
+use crate::{BackupError, Memory, compacted, manifest, records};
 
 /// The end of an object, in which the last batch usually begins.
 const TAIL_BYTES: u64 = 256 * 1024;
@@ -141,7 +143,25 @@ pub(crate) async fn note(store: &Store, cluster: &str, at: UnixMillis) -> Result
     store.put(&folder(cluster).join(at.0.to_string()), vec![text]).await
 }
 
-/// The newest such time.
+/// Notes a set-back once for each recovery that may have lost records. A comparison can miss that loss, because the records of
+/// a shard that continues with an empty log seem to have expired.
+pub(crate) async fn note_recoveries(
+    store: &Store,
+    cluster: &str,
+    count: u64,
+    at: UnixMillis,
+) -> Result<(), BackupError> {
+    let noticed = Path::from("recoveries").join(cluster).join(count.to_string());
+    if count == 0 || store.get(&noticed).await?.is_some() {
+        return Ok(());
+    }
+    if manifest::exist(store).await? {
+        note(store, cluster, at).await?;
+    }
+    Ok(store.put(&noticed, vec![Bytes::from_static(b"A backup has noticed this recovery.\n")]).await?)
+}
+
+/// The time of the newest set-back.
 pub(crate) async fn newest(store: &Store, cluster: &str) -> Result<Option<u64>, StoreError> {
     let notes = store.list(&folder(cluster)).await?;
     Ok(notes.iter().filter_map(|note| note.name.filename()?.parse().ok()).max())

@@ -174,11 +174,11 @@ impl Follower<'_> {
             return Ok(());
         }
         if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
-            let text = "the standby has records that the source does not have, because the source was rolled back, or \
-                a copy of it has written a backup to the same location. To keep these records, promote the standby \
-                with `thalweg standby open`; `standby remainder` then finds the records that the source has accepted \
-                since `thalweg admin rolled-back` ran there. To discard them, run `standby stop` and then `standby \
-                follow`";
+            let text = "the standby has records that the source does not have, because the source was rolled back or \
+                recovered, or a copy of it has written a backup to the same location. To keep these records, promote \
+                the standby with `thalweg standby open`; `standby remainder` then finds the records that the source has \
+                accepted since `thalweg admin rolled-back` or `admin recover` ran there. To discard them, run `standby \
+                stop` and then `standby follow`";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         let Some(time) = backup.load_time(standby.loaded.as_ref(), standby.begun, self.site.node.clock.now()) else {

@@ -44,12 +44,15 @@ impl Site {
             let is_due = catalog.closed_standby().is_none() && suspension(catalog, &self.terms()).is_none();
             let schedule = catalog.backup_schedule().filter(|_| is_due)?;
             let writer = is_recorded(catalog).then(|| catalog.ownership().writer);
-            Some((schedule.settings.clone(), catalog.cluster()?.id.clone(), writer))
+            // After such a recovery, the schedule must not trust what it knows of the shards' logs.
+            let cluster = catalog.cluster()?;
+            Some((schedule.settings.clone(), cluster.id.clone(), writer, cluster.lossy_recoveries))
         };
         let (site, may_write) = (&self, &may_write);
-        let work = |(settings, cluster, writer): (ScheduleSettings, String, Option<u64>)| async move {
+        let work = |(settings, cluster, writer, recoveries): (ScheduleSettings, String, Option<u64>, u64)| async move {
             let mut schedule = Schedule::new(cluster, settings.every_secs);
             schedule.writer = writer;
+            schedule.lossy_recoveries = recoveries;
             schedule.writes_patches = writer.is_some();
             let scheduler = Scheduler { site, settings, schedule, may_write, sweep_failure: Mutex::new(None) };
             futures::future::join(scheduler.back_up(), scheduler.sweep()).await;

@@ -3,6 +3,7 @@
 //! Holds: the newest complete backups stay, however old they are. A partial backup never takes the place of a complete one.
 //! Partial backups are thinned out like complete ones, because they are the only current copies of the intact streams.
 //! Likewise, a damaged backup never replaces an undamaged one. A jump of the clock adds at most one period to the ages.
+//! The last backup before a rollback or a recovery is not thinned out, because only it has all the records that were lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub(super) struct Made {
     /// Also set if it has replica warnings.
     pub(super) is_partial: bool,
     pub(super) is_damaged: bool,
+    /// See [`crate::Backup::set_back_ms`].
+    pub(super) set_back_ms: Option<u64>,
 }
 
 impl Made {
@@ -93,7 +96,8 @@ fn kept<'b>(backups: &[&Aged<'b>], keep: Duration) -> BTreeSet<&'b String> {
         let period = |time: UnixMillis| time.0 / period_ms(age_ms);
         let is_first = before.replace(made.created).is_none_or(|before| period(before) != period(made.created));
         let is_recent = newer < RECENT_MAX && age_ms <= HOUR_MS;
-        if newer < NEWEST || u128::from(age_ms) <= keep.as_millis() && (is_recent || is_first) {
+        let precedes_loss = newer > 0 && backups[backups.len() - newer].made.set_back_ms != made.set_back_ms;
+        if newer < NEWEST || u128::from(age_ms) <= keep.as_millis() && (is_recent || is_first || precedes_loss) {
             kept.insert(&made.id);
         }
     }
@@ -106,7 +110,15 @@ mod tests {
 
     fn made(secs: u64, is_partial: bool) -> Made {
         let created = UnixMillis(secs * 1000);
-        Made { id: secs.to_string(), created, order: Some(created), every_ms: 30_000, is_partial, is_damaged: false }
+        Made {
+            id: secs.to_string(),
+            created,
+            order: Some(created),
+            every_ms: 30_000,
+            is_partial,
+            is_damaged: false,
+            set_back_ms: None,
+        }
     }
 
     fn expired(backups: Vec<Made>, keep: Duration, now: UnixMillis) -> Vec<String> {
@@ -129,6 +141,18 @@ mod tests {
         let left = left(30, 86_400, 30 * 3600);
         let hourly: Vec<u64> = (6..=29).map(|hour| hour * 3600).collect();
         assert_eq!((left.len(), &left[..24]), (24 + RECENT_MAX, &hourly[..]));
+    }
+
+    #[test]
+    fn the_last_backup_before_a_loss_stays_for_the_whole_period() {
+        let after_loss = |secs| Made { set_back_ms: (secs > 600).then_some(615_000), ..made(secs, false) };
+        let expired_at = |until: u64| {
+            let backups = Vec::from_iter((0..=until).step_by(300).map(after_loss));
+            expired(backups, Duration::from_secs(86_400), UnixMillis(until * 1000))
+        };
+        let is_expired = |until, id: &str| expired_at(until).iter().any(|expired| expired == id);
+        assert_eq!(["300", "600", "900"].map(|id| is_expired(36_000, id)), [true, false, true]);
+        assert!(is_expired(90_000, "600"));
     }
 
     #[test]

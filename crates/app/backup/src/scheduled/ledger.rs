@@ -129,6 +129,7 @@ impl Ledger {
             every_ms: u64::from(every_secs) * 1000,
             is_partial: backup.is_partial() || backup.has_replica_warnings(),
             is_damaged: recent.is_err(),
+            set_back_ms: backup.set_back_ms,
         };
         self.backups.insert(id.to_owned(), Some(made));
         let recent = recent?;
