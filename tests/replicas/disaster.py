@@ -95,7 +95,9 @@ class Disaster:
         return self.nodes.folder / f"node-{node - 1}"
 
     def at(self, node: int, *arguments: str) -> subprocess.CompletedProcess[str]:
-        ended = self.nodes.attempt(*arguments, "--endpoint", self.nodes.address(node))
+        # Without a controller, `status` waits until its timeout.
+        seconds = 10 if arguments == ("status",) else 60
+        ended = self.nodes.attempt(*arguments, "--endpoint", self.nodes.address(node), seconds=seconds)
         self.nodes.note(f"at node {node}, {' '.join(arguments)}: {ended.returncode} {ended.stdout} {ended.stderr}")
         return ended
 

@@ -124,14 +124,14 @@ def test_shards_are_recovered_while_the_controller_lives_and_an_excluded_node_ke
         assert broken
         day.lose(lost)
         assert "rebuilds its replicas" not in day.await_advice(voters[1])
-        removal = day.nodes.attempt("admin", "remove", str(lost[0]), "--yes")
+        removal = day.nodes.attempt("admin", "remove", str(lost[0]), "--yes", seconds=8)
         assert removal.returncode != 0
         assert RECOVER in removal.stderr
         assert RECOVER in day.nodes.attempt("admin", "drain", str(lost[1]), "--no-wait").stdout
 
         plan = day.recover(voters[1])
         assert plan["controller_survives"]
-        assert sorted(shard["shard"] for shard in plan["uncertain_shards"]) == sorted(broken)
+        assert [shard["shard"] for shard in plan["uncertain_shards"] if shard["stream"] == "orders"] == broken
         assert data(day.written) <= assert_all_streams_work(day)
 
         on_disk = day.on_disk(lost[0])

@@ -95,9 +95,9 @@ class Cluster:
         eventually(lambda: all(map(is_ready, self.admins)))
         eventually(lambda: self.attempt("stream", "check").returncode == 0)
 
-    def attempt(self, *arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
+    def attempt(self, *arguments: str, given: str = "", seconds: int = 60) -> subprocess.CompletedProcess[str]:
         """Runs a command with this input."""
-        command = [BINARY, *arguments, "--timeout", "60s"]
+        command = [BINARY, *arguments, "--timeout", f"{seconds}s"]
         return subprocess.run(command, env=self.environment, input=given, capture_output=True, text=True, timeout=900)
 
     def run(self, *arguments: str, given: str = "") -> list[Any]:

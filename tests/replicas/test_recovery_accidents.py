@@ -1,0 +1,124 @@
+"""Recoveries that are interrupted, that exclude nodes which still live, or that meet backups."""
+
+import json
+import signal
+import subprocess
+
+import pytest
+
+from aftermath import assert_all_streams_work
+from cluster import BINARY
+from disaster import disaster
+from waiting import PATIENCE_SECONDS, wait_until
+
+pytestmark = pytest.mark.recovery
+
+
+def assert_exits_as_excluded(day, node):
+    assert day.nodes.nodes[node - 1].wait(PATIENCE_SECONDS) != 0
+    assert day.nodes.logged(f"recovered without node {node}")
+
+
+def test_a_majority_that_was_only_frozen_exits_when_it_thaws():
+    with disaster(3, 3) as day:
+        day.create("orders")
+        day.write("orders")
+        with day.nodes.paused(2), day.nodes.paused(3):
+            day.recover(1)
+        assert_exits_as_excluded(day, 2)
+        assert_exits_as_excluded(day, 3)
+        status = day.at(1, "status").stdout
+        assert "thalweg admin remove 2" in status
+        assert "Restart" not in status
+
+
+def test_a_founder_that_crashed_does_not_form_a_second_cluster():
+    with disaster(4, 3) as day:
+        day.create("orders", replicas=4)
+        day.write("orders")
+        founder, *lost = day.voters()
+        (other,) = set(day.nodes.ids) - {founder, *lost}
+        day.lose(lost)
+        day.await_advice(founder)
+        identity = day.data_dir(founder) / "identity.json"
+        before = identity.read_text()
+        command = [BINARY, "admin", "recover", "--yes", "--endpoint", day.nodes.address(founder)]
+        first = subprocess.Popen(command, env=day.nodes.environment, stdout=subprocess.DEVNULL)
+        day.nodes.processes.append(first)
+        wait_until("the founder has decided", lambda: identity.read_text() != before, pause=0.001)
+        day.nodes.stop(founder)
+        first.kill()
+
+        second = day.at(other, "admin", "recover", "--yes")
+        day.nodes.nodes[founder - 1] = day.nodes.start(*day.nodes.commands[founder - 1])
+        if second.returncode == 0:
+            assert founder in json.loads(second.stdout)["lost_nodes"]
+            assert_exits_as_excluded(day, founder)
+        else:
+            # The kill came so late that the other node had followed the founder.
+            day.nodes.stopped.remove(founder)
+            assert_all_streams_work(day)
+
+
+def test_status_advises_a_recovery_if_a_running_node_has_lost_the_only_replica():
+    with disaster(3, 3) as day:
+        day.create("orders", replicas=1, shards=3)
+        day.write("orders")
+        day.nodes.stop(3, signal.SIGTERM)
+        for manifest in day.data_dir(3).rglob("MANIFEST-*"):
+            manifest.write_bytes(b"damaged")
+        day.nodes.settings["THALWEG_REBUILD_DAMAGED_STORE"] = "true"
+        day.start(3)
+        assert day.recover(1)["lost_nodes"] == []
+        assert_all_streams_work(day)
+
+
+def test_pruning_keeps_the_last_backup_that_has_the_lost_records():
+    with disaster(3, 3) as day:
+        location = str(day.nodes.folder / "backups")
+        day.create("orders", replicas=1, shards=3)
+        day.write("orders", 200)
+        day.nodes.run("backup", "create", location, "--keep-last", "1")
+        day.lose([3])
+        assert day.recover(1)["lost_shards"]
+        for _ in range(2):
+            day.nodes.insist("backup", "create", location, "--keep-last", "1")
+        assert len(day.nodes.run("backup", "ls", location)) == 2
+
+
+def test_a_running_schedule_notices_at_once_that_records_were_lost():
+    with disaster(3, 3) as day:
+        day.create("orders", replicas=1, shards=3)
+        day.write("orders", 200)
+        day.nodes.run("backup", "schedule", "create", "file:///backups", "--every", "2s")
+        location = day.nodes.delivered / "backups"
+        wait_until("a backup exists", lambda: day.nodes.attempt("backup", "ls", str(location)).stdout)
+        leader = next(node["node"] for node in day.nodes.insist("admin", "nodes") if node["controller"] == "leader")
+        day.lose([leader % 3 + 1])
+        assert day.recover(leader)["lost_shards"]
+        wait_until("standbys are told to stop", lambda: list(location.glob("set-backs/*/*")))
+
+
+def test_a_returning_node_keeps_its_outdated_replica_while_that_is_the_last_copy():
+    with disaster(7, 3) as day:
+        day.create("orders", shards=30)
+        day.write("orders", 200)
+        day.nodes.await_all_replicas()
+        voters = set(day.voters())
+        away = max(set(day.nodes.ids) - voters)
+        held = {shard["shard"] for shard in day.open_shards("orders") if away in shard["replicas"]}
+        held &= {record.shard for record in day.written}
+        day.nodes.stop(away)
+
+        def is_rebuilt():
+            return not next(node["replicas"] for node in day.nodes.insist("admin", "nodes") if node["node"] == away)
+
+        wait_until("its replicas are rebuilt", is_rebuilt, pause=1)
+        moved = (shard for shard in day.open_shards("orders") if shard["shard"] in held)
+        shard = min(moved, key=lambda shard: len(voters & set(shard["replicas"])))
+        day.lose(shard["replicas"])
+        wait_until("the node has checked its replicas", lambda: day.nodes.logged("the replica stays until"))
+        plan = day.recover(away)
+        assert {"stream": "orders", "shard": shard["shard"]} in plan["uncertain_shards"]
+        expected = {record.data for record in day.written if record.shard == shard["shard"]}
+        assert expected <= assert_all_streams_work(day)
