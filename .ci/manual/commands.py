@@ -25,6 +25,9 @@ SERVER = "thalweg server"
 SECTION = re.compile(r"\n+(\S.*):\n((?: .*\n|\n(?= ))+)")
 # A command, argument or option at the start of a line. Descriptions are indented further.
 TERM = re.compile(r"^ {2,6}(\S+(?: \S+)*)", re.MULTILINE)
+# What only the help of the program itself has: a paragraph before the commands, and headings among them.
+START_HERE = re.compile(r"Start here: (?:.+\n)+\n")
+COMMAND_GROUP = re.compile(r"\n  [A-Z][A-Z ]+\n")
 SYNONYM = re.compile(r"The same as (`[^`]+`|--[\w-]+)( \[.*)?")
 CODE = re.compile(r"(`[^`]+`|(?<![\w-])--[a-z][\w-]*|[\w+]+://[\w/.:-]*[\w/])")
 
@@ -58,7 +61,7 @@ def parse(text: str) -> Help:
     about, rest = text.split("\n\nUsage: ", 1)
     usage, rest = rest.split("\n\n", 1)
     parsed = Help(about, re.sub(r"\n +", "\n", usage))
-    rest = "\n" + rest
+    rest = "\n" + COMMAND_GROUP.sub("", START_HERE.sub("", rest))
     while (section := SECTION.match(rest)) and (section[1] == "Commands" or section[2].lstrip()[0] in "-<["):
         parsed.sections[section[1]] = parse_entries(section[2])
         rest = rest[section.end() :]

@@ -2,9 +2,12 @@
 //!
 //! The arguments of each command are in its file under [`crate::commands`].
 
+mod headings;
+
 use clap::{Parser, Subcommand};
 pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 
+use self::headings::WithHeadings;
 use crate::commands::{
     access_key, admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver,
     dev, doctor, export, function, group, put, queue, quota, role, schema, server, sql, standby, status, stream, table,
@@ -12,6 +15,9 @@ use crate::commands::{
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
+const START_HERE: &str = "\
+Start here: `thalweg dev`, then from a second terminal `thalweg stream create orders`,
+`thalweg put orders hello --key k`, `thalweg tail orders --from oldest`.";
 /// Exit codes and environment, below the help of every command line.
 const AFTER_HELP: &str = "\
 Commands have the form `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create,
@@ -34,15 +40,12 @@ Environment:
   THALWEG_TOKEN_FILE     file with an OpenID Connect token, to use a role instead of an access key
   THALWEG_ROLE           the role to assume with that token
   THALWEG_TLS_AUTHORITY  file with the trusted CA certificates
-  NO_COLOR               if set, output has no colour
-
-Start here: `thalweg dev`, then from a second terminal `thalweg stream create orders`,
-`thalweg put orders hello --key k`, `thalweg tail orders --from oldest`.";
+  NO_COLOR               if set, output has no colour";
 
 /// A durable, replicated stream service: the Kinesis you run yourself.
 #[derive(Debug, Parser)]
-#[command(name = "thalweg", version, about = ABOUT, after_help = AFTER_HELP, subcommand_required = true)]
-#[command(arg_required_else_help = true, max_term_width = 100, mut_subcommands = with_output)]
+#[command(name = "thalweg", version, about = ABOUT, before_help = START_HERE, after_help = AFTER_HELP, subcommand_required = true)]
+#[command(arg_required_else_help = true, max_term_width = 100, mut_subcommands = with_output, with_headings())]
 pub(crate) struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -61,7 +64,7 @@ fn with_output(command: clap::Command) -> clap::Command {
     command.arg(clap::Arg::new("output").short('o').long("output").value_parser(clap::value_parser!(Format)).hide(true))
 }
 
-/// The commands, in the order of `--help`: clusters, streams, consumers, jobs, definitions, data protection, operations.
+/// The commands, in the order of `--help`, where [`headings`] divides them.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a whole cluster in this process, for development
