@@ -47,6 +47,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("data/video/src/record.rs", &[INDEX], "compares a fragment with the result of a search"),
     ("data/video/src/seek.rs", &[POSITION, INDEX], "runs a binary search over indexes"),
     ("data/video/src/upload.rs", &[INDEX], "spaces the updates of the index"),
+    ("thalweg/src/commands/admin/extract.rs", &[INDEX], "reads a stored log without a node"),
     ("thalweg/src/commands/bench/kinesis/get.rs", &[INDEX], "detects the end of the backlog"),
     ("thalweg/src/commands/tail/compacted/partition_records.rs", &[RECORD], "constructs a `UserRecord`"),
     ("thalweg/src/commands/tail/partition.rs", &[POSITION], "starts at the index that SeekPartition returns"),

@@ -99,26 +99,60 @@ def test_a_running_schedule_notices_at_once_that_records_were_lost():
         wait_until("standbys are told to stop", lambda: list(location.glob("set-backs/*/*")))
 
 
-def test_a_returning_node_keeps_its_outdated_replica_while_that_is_the_last_copy():
+def lose_all_hosts_of_a_shard_that_has_left_a_node(day):
+    """Returns that node, which is down, the shard as plans name it, and the data of its records."""
+    day.create("orders", shards=30)
+    day.write("orders", 200)
+    day.nodes.await_all_replicas()
+    voters = set(day.voters())
+    away = max(set(day.nodes.ids) - voters)
+    held = {shard["shard"] for shard in day.open_shards("orders") if away in shard["replicas"]}
+    held &= {record.shard for record in day.written}
+    day.nodes.stop(away)
+
+    def is_rebuilt():
+        return not next(node["replicas"] for node in day.nodes.insist("admin", "nodes") if node["node"] == away)
+
+    wait_until("its replicas are rebuilt", is_rebuilt, pause=1)
+    moved = (shard for shard in day.open_shards("orders") if shard["shard"] in held)
+    shard = min(moved, key=lambda shard: len(voters & set(shard["replicas"])))
+    day.lose([*shard["replicas"], away])
+    day.lost.remove(away)
+    expected = {record.data for record in day.written if record.shard == shard["shard"]}
+    return away, {"stream": "orders", "shard": shard["shard"]}, expected
+
+
+def test_a_node_that_returns_before_the_recovery_supplies_its_outdated_replica():
     with disaster(7, 3) as day:
-        day.create("orders", shards=30)
-        day.write("orders", 200)
-        day.nodes.await_all_replicas()
-        voters = set(day.voters())
-        away = max(set(day.nodes.ids) - voters)
-        held = {shard["shard"] for shard in day.open_shards("orders") if away in shard["replicas"]}
-        held &= {record.shard for record in day.written}
-        day.nodes.stop(away)
-
-        def is_rebuilt():
-            return not next(node["replicas"] for node in day.nodes.insist("admin", "nodes") if node["node"] == away)
-
-        wait_until("its replicas are rebuilt", is_rebuilt, pause=1)
-        moved = (shard for shard in day.open_shards("orders") if shard["shard"] in held)
-        shard = min(moved, key=lambda shard: len(voters & set(shard["replicas"])))
-        day.lose(shard["replicas"])
-        wait_until("the node has checked its replicas", lambda: day.nodes.logged("the replica stays until"))
-        plan = day.recover(away)
-        assert {"stream": "orders", "shard": shard["shard"]} in plan["uncertain_shards"]
-        expected = {record.data for record in day.written if record.shard == shard["shard"]}
+        away, shard, expected = lose_all_hosts_of_a_shard_that_has_left_a_node(day)
+        day.start(away)
+        wait_until("the node has checked its replicas", lambda: day.nodes.logged("keeping a released replica"))
+        assert shard in day.recover(away)["uncertain_shards"]
         assert expected <= assert_all_streams_work(day)
+
+
+def test_a_node_that_returns_after_the_recovery_keeps_its_outdated_replica():
+    with disaster(7, 3) as day:
+        away, shard, expected = lose_all_hosts_of_a_shard_that_has_left_a_node(day)
+        plan = day.recover(min(set(day.survivors()) - {away}))
+        assert shard in plan["lost_shards"]
+        assert away in plan["lost_nodes"]
+        day.nodes.nodes[away - 1] = day.nodes.start(*day.nodes.commands[away - 1])
+        assert_exits_as_excluded(day, away)
+        assert expected <= day.on_disk(away)
+
+
+def test_an_excluded_node_that_recovers_by_itself_does_not_stop_the_real_cluster():
+    with disaster(3, 3) as day:
+        day.create("orders", replicas=1, shards=3)
+        day.write("orders")
+        day.lose([3])
+        day.recover(1)
+        with day.nodes.paused(1), day.nodes.paused(2):
+            day.start(3)
+            assert day.recover(3)["survivors"] == [3]
+        for node in (1, 2):
+            day.nodes.stop(node)
+            day.start(node)
+        assert_all_streams_work(day)
+        day.nodes.assert_none_has_exited()

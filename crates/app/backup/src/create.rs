@@ -341,7 +341,7 @@ impl Run<'_> {
 
     /// Saves the tables and the streams. Whatever has to be saved again needs a whole pass, because it may hold positions.
     async fn add_all(&mut self) -> Result<(), BackupError> {
-        let mut lost = Vec::new();
+        let (mut lost, mut last_loss_ms) = (Vec::new(), self.last_loss_ms().await);
         for _ in 0..PASSES_MAX {
             self.forget(&lost);
             if self.is_of_all() && !self.how.without_majority {
@@ -350,22 +350,32 @@ impl Run<'_> {
             self.saved.streams = self.pass().await?;
             lost = self.lost_tiered().await?;
             let have_findings_changed = self.refresh_findings().await?;
-            if lost.is_empty() && !have_findings_changed && !self.saved.streams.are_positions_outdated {
+            // A backup must be from before a recovery or from after it.
+            let loss_before = std::mem::replace(&mut last_loss_ms, self.last_loss_ms().await);
+            let is_same_history = loss_before.as_ref().ok() == last_loss_ms.as_ref().ok();
+            if lost.is_empty()
+                && is_same_history
+                && !have_findings_changed
+                && !self.saved.streams.are_positions_outdated
+            {
                 break;
             }
         }
-        set_back::note_recoveries(self.store, &self.cluster(), self.lossy_recoveries().await, self.how.now).await?;
+        // A backup that lacks records replaces no earlier one, so it need not know.
+        let lacks_records =
+            self.how.without_majority || self.saved.why_partial().is_some() || self.saved.streams.copied.is_empty();
+        let last_loss_ms = last_loss_ms.or_else(|error| if lacks_records { Ok(0) } else { Err(error) })?;
+        set_back::note_recovery(self.store, &self.cluster(), last_loss_ms, self.how.now).await?;
         self.saved.set_back_ms = set_back::newest(self.store, &self.cluster()).await?;
         self.saved.streams.are_positions_outdated |= self.are_held_positions_overtaken().await?;
         self.saved.consistency = self.settle_positions(self.saved.set_back_ms);
         Ok(())
     }
 
-    /// A cluster that cannot describe itself yields at most a partial backup, which replaces no earlier one.
-    async fn lossy_recoveries(&self) -> u64 {
+    async fn last_loss_ms(&self) -> Result<u64, BackupError> {
         match self.how.schedule {
-            Some(schedule) => schedule.lossy_recoveries,
-            None => self.outage.impatient(self.client).cluster().describe().await.map_or(0, |it| it.lossy_recoveries),
+            Some(schedule) => Ok(schedule.last_loss_ms),
+            None => Ok(self.outage.impatient(self.client).cluster().describe().await?.last_loss_ms),
         }
     }
 

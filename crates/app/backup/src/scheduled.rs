@@ -41,8 +41,8 @@ pub struct Schedule {
     /// Whether backups may refer to tiered objects at their location. If the cluster tiers to another location, any such
     /// objects are leftovers that nothing checks and that an operator may delete.
     pub refers_to_tiered: bool,
-    /// See [`thalweg_client::ClusterDescription::lossy_recoveries`].
-    pub lossy_recoveries: u64,
+    /// See [`thalweg_client::ClusterDescription::last_loss_ms`].
+    pub last_loss_ms: u64,
     pub(crate) probes: Arc<Probes>,
     previous: Arc<Mutex<Option<Previous>>>,
     /// A schedule begins again after a recovery, and disks are not set back under a running node. So it compares each object
@@ -59,7 +59,7 @@ impl Schedule {
             writer: None,
             writes_patches: false,
             refers_to_tiered: true,
-            lossy_recoveries: 0,
+            last_loss_ms: 0,
             probes: Arc::new(Probes::new(Duration::from_secs(every_secs.max(1).into()))),
             previous: Arc::default(),
             known: Known::default(),

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! set-backs/<cluster>/<milliseconds>      when a backup has noticed it; standbys stop at it
-//! recoveries/<cluster>/<count>            so many recoveries with a loss of records have been noticed
+//! recoveries/<cluster>/<milliseconds>     a backup has noticed the recovery of that time
 //! ```
 //! Holds: objects of another log end after all that both logs share. So it is enough to compare the object that reaches
 //! furthest, and to continue backwards while they differ. Whole shards, and records that a backup only refers to, have no
@@ -143,20 +143,22 @@ pub(crate) async fn note(store: &Store, cluster: &str, at: UnixMillis) -> Result
     store.put(&folder(cluster).join(at.0.to_string()), vec![text]).await
 }
 
-/// Notes a set-back once for each recovery that may have lost records. A comparison can miss that loss, because the records of
-/// a shard that continues with an empty log seem to have expired.
-pub(crate) async fn note_recoveries(
+/// Notes a set-back once for the recovery of the time `loss_ms`. A comparison can miss what a recovery has lost, because the
+/// records of a shard that continues with an empty log seem to have expired.
+pub(crate) async fn note_recovery(
     store: &Store,
     cluster: &str,
-    count: u64,
+    loss_ms: u64,
     at: UnixMillis,
 ) -> Result<(), BackupError> {
-    let noticed = Path::from("recoveries").join(cluster).join(count.to_string());
-    if count == 0 || store.get(&noticed).await?.is_some() {
+    let noticed = Path::from("recoveries").join(cluster).join(loss_ms.to_string());
+    if loss_ms == 0 || store.get(&noticed).await?.is_some() {
         return Ok(());
     }
     if manifest::exist(store).await? {
-        note(store, cluster, at).await?;
+        // A wrong clock may have dated an earlier note in the future.
+        let after_newest = newest(store, cluster).await?.map_or(0, |newest| newest.saturating_add(1));
+        note(store, cluster, UnixMillis(at.0.max(after_newest))).await?;
     }
     Ok(store.put(&noticed, vec![Bytes::from_static(b"A backup has noticed this recovery.\n")]).await?)
 }

@@ -47,7 +47,7 @@ pub(crate) async fn follow_image(
     clock: AgreedClock,
 ) {
     let newest = image.clone();
-    host.keep_released_while(move |group| newest.borrow().lacks_hosts(group));
+    host.keep_released_while(move |group| newest.borrow().may_need_recovery(group));
     let (mut followed, mut is_confirmed): (Option<Arc<Catalog>>, bool) = (None, false);
     let mut confirmed = pin!(confirmed);
     loop {

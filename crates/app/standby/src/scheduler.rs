@@ -46,13 +46,13 @@ impl Site {
             let writer = is_recorded(catalog).then(|| catalog.ownership().writer);
             // After such a recovery, the schedule must not trust what it knows of the shards' logs.
             let cluster = catalog.cluster()?;
-            Some((schedule.settings.clone(), cluster.id.clone(), writer, cluster.lossy_recoveries))
+            Some((schedule.settings.clone(), cluster.id.clone(), writer, cluster.last_loss_ms))
         };
         let (site, may_write) = (&self, &may_write);
-        let work = |(settings, cluster, writer, recoveries): (ScheduleSettings, String, Option<u64>, u64)| async move {
+        let work = |(settings, cluster, writer, last_loss_ms): (ScheduleSettings, String, Option<u64>, u64)| async move {
             let mut schedule = Schedule::new(cluster, settings.every_secs);
             schedule.writer = writer;
-            schedule.lossy_recoveries = recoveries;
+            schedule.last_loss_ms = last_loss_ms;
             schedule.writes_patches = writer.is_some();
             let scheduler = Scheduler { site, settings, schedule, may_write, sweep_failure: Mutex::new(None) };
             futures::future::join(scheduler.back_up(), scheduler.sweep()).await;

@@ -106,9 +106,9 @@ pub struct Cluster {
     /// What it was before it was recovered from the loss of most nodes, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerCluster>,
-    /// How many recoveries may have lost records of shards.
+    /// The time of the last recovery that may have lost records, or 0. It rises with each one, whatever the clocks show.
     #[serde(default, skip_serializing_if = "crate::jobs::is_zero")]
-    pub lossy_recoveries: u64,
+    pub last_loss_ms: u64,
 }
 
 /// A cluster before a recovery.
@@ -125,7 +125,7 @@ pub struct FormerCluster {
 
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cluster { id, token_secret: _, former_secret: _, formed_at, former: _, lossy_recoveries: _ } = self;
+        let Cluster { id, token_secret: _, former_secret: _, formed_at, former: _, last_loss_ms: _ } = self;
         f.debug_struct("Cluster").field("id", id).field("formed_at", formed_at).finish_non_exhaustive()
     }
 }

@@ -86,6 +86,10 @@ pub struct SetAsideReplica {
 }
 
 impl RecoveryPlan {
+    pub(crate) fn may_lose_records(&self) -> bool {
+        self.shards.iter().any(|shard| shard.loss != ShardLoss::None)
+    }
+
     /// The groups of the shards with this loss.
     pub fn groups_with(&self, loss: ShardLoss) -> impl Iterator<Item = GroupId> {
         self.shards.iter().filter(move |shard| shard.loss == loss).map(|shard| shard.group)
@@ -109,6 +113,13 @@ impl RecoveryChange {
                 Some(EventKind::SetAsideDiscarded { replicas: before.set_aside.len() as u32 })
             }
         }
+    }
+}
+
+impl Stream {
+    /// Whether a recovery looks after its shards. An unfinished restore has its records in the backup, and can begin again.
+    pub fn is_recoverable(&self) -> bool {
+        self.status != StreamStatus::Deleting && self.loading.is_none()
     }
 }
 

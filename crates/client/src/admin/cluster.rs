@@ -198,7 +198,7 @@ impl Cluster {
             controller_leader: known_node(answer.controller_leader),
             revision: answer.revision,
             under_replicated_shards: answer.under_replicated_shards,
-            lossy_recoveries: answer.lossy_recoveries,
+            last_loss_ms: answer.last_loss_ms,
             no_leader: answer.no_leader,
         }
     }

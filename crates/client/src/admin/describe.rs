@@ -189,8 +189,8 @@ pub struct ClusterDescription {
     /// Why the controller has no leader, and last what helps, in texts for people. Empty while it has one, and from nodes
     /// of earlier versions.
     pub no_leader: Vec<String>,
-    /// How many recoveries may have lost records. Nodes of earlier versions report 0.
-    pub lossy_recoveries: u64,
+    /// The time of the last recovery that may have lost records. 0 if there was none, and from nodes of earlier versions.
+    pub last_loss_ms: u64,
 }
 
 /// A node of the cluster.

@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, Shard, Stream, StreamStatus};
+use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, Shard, Stream};
 use thalweg_types::{GroupId, NodeId};
+
+use crate::replicas::Presence;
 
 /// The leader of a group. Of two values, the greater is the newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,18 +94,18 @@ impl ClusterImage {
         self.controller_leader.is_some() && !(is_led && (has_quorum(&shard.replicas) || has_quorum(&shard.previous)))
     }
 
-    /// Whether a group belongs to a shard of which at least half of the hosts are out of contact.
-    pub fn lacks_hosts(&self, group: GroupId) -> bool {
-        let Some((_, shard)) = self.catalog.shard_of_group(group) else { return false };
-        2 * shard.hosts().filter(|host| !self.connected.contains(host)).count() >= shard.hosts().count()
+    /// Whether a recovery may need an outdated replica of a group: at least half of its shard's replicas are not present.
+    pub fn may_need_recovery(&self, group: GroupId) -> bool {
+        let shard = self.catalog.shard_of_group(group).filter(|(stream, _)| stream.is_recoverable());
+        let presence = Presence::new(self, &self.connected);
+        shard.is_some_and(|(_, shard)| 2 * presence.nodes(shard).count() <= shard.replicas.len())
     }
 
     /// For each node that is out of contact, a text for operators if shards have lost their majority with it. A node that is
     /// `reached` from here may only have yet to connect to a new leader of the controller.
     pub(crate) fn lost_majorities(&self, reached: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
         let mut counts: BTreeMap<NodeId, (u32, BTreeSet<NodeId>)> = BTreeMap::new();
-        let is_kept = |stream: &Stream| stream.status != StreamStatus::Deleting && stream.loading.is_none();
-        for (_, shard) in self.catalog.shards().filter(|(stream, _)| is_kept(stream)) {
+        for (_, shard) in self.catalog.shards().filter(|(stream, _)| stream.is_recoverable()) {
             let absent = || shard.hosts().filter(|host| !self.connected.contains(host) && !reached.contains(host));
             if absent().next().is_some() && self.lacks_majority(shard, absent().count()) {
                 for node in absent() {

@@ -356,7 +356,7 @@ mod tests {
             account: AccountSettings::default(),
             shards_max: 100,
             under_replicated_shards: Some(8),
-            lossy_recoveries: 0,
+            last_loss_ms: 0,
             no_leader: Vec::new(),
         };
         let rows: Vec<String> =

@@ -21,7 +21,7 @@ impl Catalog {
             former_secret: None,
             formed_at: now,
             former: Vec::new(),
-            lossy_recoveries: 0,
+            last_loss_ms: 0,
         });
         self.controller_voters = voters.to_vec();
         Ok(Applied::Changed)

@@ -88,8 +88,8 @@ impl Catalog {
                 node.is_excluded = true;
             }
         }
-        if let Some(cluster) = &mut self.cluster {
-            cluster.lossy_recoveries += u64::from(plan.shards.iter().any(|shard| shard.loss != ShardLoss::None));
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| plan.may_lose_records()) {
+            cluster.last_loss_ms = now.0.max(cluster.last_loss_ms + 1);
         }
         self.set_aside.extend(plan.set_aside.iter().copied());
         for shard in &plan.shards {

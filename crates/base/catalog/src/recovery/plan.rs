@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::{GroupId, NodeId};
 
 use super::{RecoveryPlan, SetAsideReplica, ShardLoss, ShardRecovery};
-use crate::{Catalog, Durability, Node, NodeState, Shard, ShardState, Stream, StreamStatus};
+use crate::{Catalog, Durability, Node, NodeState, Shard, ShardState, Stream};
 
 /// More elections than the lost nodes can have held without the survivors.
 const TERMS_SKIPPED: u64 = 1 << 20;
@@ -133,8 +133,9 @@ impl<'s> GroupSurvivors<'s> {
 }
 
 impl Catalog {
-    /// The plan for a cluster whose controller has survived with this catalog. It gives up only the nodes of the shards that
-    /// it continues.
+    /// The plan for a cluster whose controller has survived with this catalog. If no record can be lost, it gives up only
+    /// the nodes of the shards that it continues. Otherwise any silent node may have an outdated replica with the last copy of
+    /// some records, which it would delete if it returned.
     pub fn plan_shard_recovery(&self, survivors: &Survivors) -> RecoveryPlan {
         let survivors = &survivors.without_set_aside(self);
         let is_lost = |node: &NodeId| !survivors.nodes.contains(node);
@@ -147,7 +148,8 @@ impl Catalog {
         let unopened = plan.shards.iter_mut().filter(|shard| shard.state == ShardState::Opening);
         unopened.for_each(|shard| shard.loss = ShardLoss::None);
         let shards = plan.shards.iter().filter_map(|shard| self.shard_of_group(shard.group));
-        let lost_nodes: BTreeSet<NodeId> = shards.flat_map(|(_, shard)| shard.hosts()).filter(is_lost).collect();
+        let others = self.nodes().filter(|node| plan.may_lose_records() && !node.is_gone()).map(|node| node.id);
+        let lost_nodes = BTreeSet::from_iter(shards.flat_map(|(_, shard)| shard.hosts()).chain(others).filter(is_lost));
         RecoveryPlan { lost_nodes: lost_nodes.into_iter().collect(), ..plan }
     }
 
@@ -162,9 +164,8 @@ impl Catalog {
         RecoveryPlan { lost_nodes: self.nodes().filter(is_lost).map(|node| node.id).collect(), ..plan }
     }
 
-    /// The shards that a recovery looks after. An unfinished restore has its records in the backup, and can begin again.
     pub(crate) fn recoverable_shards(&self) -> impl Iterator<Item = (&Stream, &Shard)> {
-        self.shards().filter(|(stream, _)| stream.status != StreamStatus::Deleting && stream.loading.is_none())
+        self.shards().filter(|(stream, _)| stream.is_recoverable())
     }
 
     fn plan_shards(&self, survivors: &Survivors, age: Age, is_meant: impl Fn(&Shard) -> bool) -> RecoveryPlan {

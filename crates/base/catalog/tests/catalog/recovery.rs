@@ -156,18 +156,19 @@ fn one_of_two_replicas_proves_that_nothing_is_missing_unless_it_is_fenced() {
     let [kept, lost] = shard(&before, 0).replicas[..] else { panic!("it has two replicas") };
     let mut left = survivors(&before, &[kept.0]);
     let (mut after, plan) = recover_shards(&before, &left);
-    assert_eq!((losses(&plan), plan.lost_nodes), (vec![ShardLoss::None], vec![lost]), "node 3 has no replica");
+    assert_eq!((losses(&plan), plan.lost_nodes), (vec![ShardLoss::None], vec![lost]), "the third node has no replica");
     assert!(desired_replicas(&after, kept)[0].writable);
     let returns = Command::ChangeNode { node: lost, change: NodeChange::MarkAlive, now: at_hour(3) };
     assert_eq!(after.apply(&returns), Err(Refusal::NodeExcluded { node: lost }));
-    assert_eq!(after.cluster().unwrap().lossy_recoveries, 0);
+    assert_eq!(after.cluster().unwrap().last_loss_ms, 0);
 
     let (_, plan) = recover_controller(&before, &left);
     assert_eq!(losses(&plan), [ShardLoss::Recent], "the other replica may have been recovered without this one");
 
     left.replicas.values_mut().flatten().for_each(|replica| replica.integrity = LogIntegrity::InDoubt);
     let (after, plan) = recover_shards(&before, &left);
-    assert_eq!((losses(&plan), after.cluster().unwrap().lossy_recoveries), (vec![ShardLoss::Recent], 1));
+    assert_eq!((losses(&plan), after.cluster().unwrap().last_loss_ms), (vec![ShardLoss::Recent], at_hour(2).0));
+    assert_eq!(plan.lost_nodes.len(), 2, "the third node may have an outdated replica");
 }
 
 #[test]

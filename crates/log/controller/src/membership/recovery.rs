@@ -115,7 +115,7 @@ pub(crate) fn answer(node: &Node, request: &AdoptRequest) -> AdoptResponse {
     contacts::remember(node, request.caller.as_ref());
     let (caller, cluster_id) = (NodeId(request.node_id), node.keeper.cluster_id());
     let refused = Refusal::NodeExcluded { node: caller }.to_string();
-    let excluded = AdoptResponse { recovered: true, refused, ..AdoptResponse::default() };
+    let excluded = AdoptResponse { recovered: true, refused, node_id: node.id().0, ..AdoptResponse::default() };
     // The caller may have begun a recovery that no other node has heard of, so that the operator ran another one.
     let mut formers = [&request.cluster_id].into_iter().chain(&request.former_ids).filter_map(|id| former(node, id));
     if formers.any(|former| former.lost_nodes.contains(&caller)) {
@@ -139,32 +139,32 @@ pub(crate) fn answer(node: &Node, request: &AdoptRequest) -> AdoptResponse {
         cluster_id,
         controllers: voters.filter_map(member).collect(),
         groups: continued.map(|shard| shard.group.0).collect(),
+        node_id: node.id().0,
     }
 }
 
 /// Asks the other nodes whether the cluster was recovered, and saves what this node has to do.
 async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
     let (addresses, catalog) = (addresses(node), newest_in_memory(node));
-    let former_ids = catalog.cluster().into_iter().flat_map(|it| &it.former).map(|former| former.id.clone());
-    let is_member = |address: &str| catalog.nodes().any(|known| !known.is_gone() && known.peer_address == address);
-    let mut asked: FuturesUnordered<_> = addresses
-        .iter()
-        .map(|address| {
-            let request = AdoptRequest {
-                cluster_id: cluster_id.to_owned(),
-                node_id: node.id().0,
-                caller: own_contact(node),
-                // Otherwise an excluded node that has recovered by itself could exclude the real cluster in turn.
-                former_ids: if is_member(address) { former_ids.clone().collect() } else { Vec::new() },
-            };
-            async move {
-                let mut peer = node.dialer.peer(address).ok()?;
-                Some(timeout(ANSWER_TIMEOUT, peer.adopt(request)).await.ok()?.ok()?.into_inner())
-            }
-        })
-        .collect();
+    let formers = catalog.cluster().into_iter().flat_map(|cluster| &cluster.former);
+    let request = AdoptRequest {
+        cluster_id: cluster_id.to_owned(),
+        node_id: node.id().0,
+        caller: own_contact(node),
+        former_ids: formers.map(|former| former.id.clone()).collect(),
+    };
+    let ask_one = async |address: &str| {
+        let mut peer = node.dialer.peer(address).ok()?;
+        let answer = timeout(ANSWER_TIMEOUT, peer.adopt(request.clone())).await.ok()?.ok()?.into_inner();
+        // An excluded node that has recovered by itself must not exclude the real cluster in turn.
+        (answer.recovered && !is_from_gone_node(&catalog, &answer, address)).then_some(answer)
+    };
+    let mut asked = FuturesUnordered::new();
+    for address in &addresses {
+        asked.push(ask_one(address));
+    }
     while let Some(answer) = asked.next().await {
-        let Some(answer) = answer.filter(|answer| answer.recovered) else { continue };
+        let Some(answer) = answer else { continue };
         // A node that no cluster has accepted yet has no data, and only has to ask its seeds again.
         if node.keeper.get().cluster.is_none() {
             return Ok(true);
@@ -184,6 +184,15 @@ async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
         return Ok(true);
     }
     Ok(false)
+}
+
+/// A node of an earlier version does not name itself, so its address has to identify it.
+fn is_from_gone_node(catalog: &Catalog, answer: &AdoptResponse, address: &str) -> bool {
+    let at_address = || catalog.nodes().filter(|known| known.peer_address == address).map(|known| known.is_gone());
+    match answer.node_id {
+        0 => at_address().min().unwrap_or(false),
+        id => catalog.node(NodeId(id)).is_some_and(|known| known.is_gone()),
+    }
 }
 
 fn save(keeper: &Keeper, recovery: PendingRecovery) -> Result<(), Refused> {

@@ -150,7 +150,7 @@ impl ClusterService for ClusterApi {
             nodes: image.catalog.nodes().map(node).collect(),
             controller_leader: image.controller_leader.map_or(0, |leader| leader.0),
             revision: image.catalog.revision(),
-            lossy_recoveries: image.catalog.cluster().map_or(0, |cluster| cluster.lossy_recoveries),
+            last_loss_ms: image.catalog.cluster().map_or(0, |cluster| cluster.last_loss_ms),
             account: Some(wire::to_account(&image.catalog)),
             under_replicated_shards: Some(presence.under_replicated()),
             kinesis_account: self.mutator.node.options.kinesis_account.clone(),

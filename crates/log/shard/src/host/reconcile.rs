@@ -24,6 +24,7 @@ use crate::replica::machine::ShardMachine;
 /// The pauses of a group after failures.
 /// A pause also ends when a peer comes up or goes down, because the missing node may be back.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(15));
+const NEED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(host: Arc<Host>) {
     let mut desired = host.desired.subscribe();
@@ -132,6 +133,9 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
     if let (Action::Open(_), Some(limit)) = (&action, host.opens_below.get()) {
         let _ = limit.clone().wait_for(|limit| group < *limit).await.is_ok();
     }
+    if let Action::Remove(_) = action {
+        wait_while_needed(&host, group).await;
+    }
     let slot = slots.acquire_owned().await;
     let done = match action {
         // Boxed, because thousands of these tasks wait for a slot after a start.
@@ -189,16 +193,24 @@ async fn stop(host: &Host, group: GroupId) {
     host.groups.close(group).await;
 }
 
+/// Keeps a released replica, closed, until its shard does not need it or lists it again.
+async fn wait_while_needed(host: &Host, group: GroupId) {
+    let is_needed = || host.is_needed.get().is_some_and(|it| it(group)) && !host.desired.borrow().contains_key(&group);
+    if is_needed() {
+        tracing::info!(%group, "keeping a released replica until most of its shard's replicas are present");
+        stop(host, group).await;
+    }
+    while is_needed() {
+        tokio::time::sleep(NEED_CHECK_INTERVAL).await;
+    }
+}
+
 async fn remove(host: &Arc<Host>, group: GroupId) -> Result<(), String> {
     if host.node.catalog().is_some_and(|catalog| catalog.is_set_aside(host.groups.node_id(), group)) {
         stop(host, group).await;
         host.groups.set_aside(group).await;
         host.held.lock().remove(&group);
         return Ok(());
-    }
-    if host.is_needed.get().is_some_and(|is_needed| is_needed(group)) {
-        stop(host, group).await;
-        return Err("the replica stays until most of its shard's nodes are connected".to_owned());
     }
     let replica = host.running.read().by_group.get(&group).cloned();
     tracing::info!(%group, was_running = replica.is_some(), "deleting a released replica");

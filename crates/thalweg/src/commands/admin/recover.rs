@@ -61,9 +61,11 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     let patience = args.connect.patience(None, WAIT_DEFAULT);
     // A wrong endpoint should not take as long as a plan may. A node without a controller may refuse this call.
-    let reached = connection.wait("connecting", connection.client().cluster().describe()).await;
-    if let Err(error @ CallError::Unreachable { .. }) = reached {
-        return Err(error.into());
+    if args.connect.timeout.is_none() {
+        let reached = connection.wait("connecting", connection.client().cluster().describe()).await;
+        if let Err(error @ CallError::Unreachable { .. }) = reached {
+            return Err(error.into());
+        }
     }
     // Each lost node may take seconds to be recognised, and each survivor reads the ends of its logs.
     let cluster = connection.client().with_request_timeout(patience).cluster();
