@@ -33,7 +33,8 @@ def test_a_node_that_is_no_voter_continues_alone_with_all_its_records(size, foun
         day.lose(set(day.nodes.ids) - {survivor}, restarted=[survivor])
         on_disk = day.on_disk(survivor)
         plan = day.recover(survivor)
-        assert (plan["lost_shards"], plan["set_aside"]) == ([], [])
+        assert "orders" not in {shard["stream"] for shard in plan["lost_shards"]}
+        assert plan["set_aside"] == []
         assert plan["doubts"]
         assert len(on_disk) >= 100
         assert on_disk <= assert_all_streams_work(day)

@@ -199,7 +199,7 @@ async fn ask(node: &Node, address: &str, cluster_id: &str, known: &[KnownRun]) -
         known: known.to_vec(),
     };
     let answer = node.dialer.peer(address).ok()?.introduce(request).await.ok()?.into_inner();
-    (answer.cluster_id == cluster_id).then_some(answer)
+    (answer.cluster_id == cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
 }
 
 /// Fences all replicas if another node knows a later state of this node's data.

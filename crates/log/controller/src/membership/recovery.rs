@@ -156,8 +156,7 @@ async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
     let ask_one = async |address: &str| {
         let mut peer = node.dialer.peer(address).ok()?;
         let answer = timeout(ANSWER_TIMEOUT, peer.adopt(request.clone())).await.ok()?.ok()?.into_inner();
-        // An excluded node that has recovered by itself must not exclude the real cluster in turn.
-        (answer.recovered && !is_from_gone_node(&catalog, &answer, address)).then_some(answer)
+        (answer.recovered && !is_gone(node, answer.node_id, address)).then_some(answer)
     };
     let mut asked = FuturesUnordered::new();
     for address in &addresses {
@@ -186,12 +185,14 @@ async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
     Ok(false)
 }
 
-/// A node of an earlier version does not name itself, so its address has to identify it.
-fn is_from_gone_node(catalog: &Catalog, answer: &AdoptResponse, address: &str) -> bool {
+/// Whether the other node that responds at `address` is removed or excluded. Its answers do not count, because it may have
+/// recovered by itself, and would exclude the real cluster in turn. `responder` is 0 if an earlier version has not named it.
+pub(super) fn is_gone(node: &Node, responder: u64, address: &str) -> bool {
+    let catalog = newest_in_memory(node);
     let at_address = || catalog.nodes().filter(|known| known.peer_address == address).map(|known| known.is_gone());
-    match answer.node_id {
-        0 => at_address().min().unwrap_or(false),
-        id => catalog.node(NodeId(id)).is_some_and(|known| known.is_gone()),
+    match NodeId(responder) {
+        NodeId(0) => at_address().min().unwrap_or(false),
+        other => other != node.id() && catalog.node(other).is_some_and(|known| known.is_gone()),
     }
 }
 
