@@ -8,7 +8,7 @@ use futures::future::join_all;
 use thalweg_catalog::on_demand::{self, MeasuredTraffic, NextStep, ScalingParameters};
 use thalweg_catalog::{Catalog, Command, FeatureLevel};
 use thalweg_raft::Group;
-use thalweg_types::NodeId;
+use thalweg_types::{GroupId, NodeId};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -127,9 +127,11 @@ impl ControlLoopState {
             self.moves.note_upgrading(node.options.rollback_window);
         }
         let on_demand = self.traffic.due(&node.options.on_demand, catalog, &view);
+        let present_voters = node.groups.get(GroupId::CONTROLLER).map(|group| group.status().borrow().voters.clone());
         let (mut commands, findings) = round::plan(&RoundInput {
             catalog,
             view: &view,
+            present_voters: &present_voters.unwrap_or_default(),
             fitness: &fitness,
             moves: &self.moves,
             scope: &scope,

@@ -38,6 +38,8 @@ const LARGE_CLUSTER: usize = 7;
 pub(crate) struct RoundInput<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) view: &'a ClusterView,
+    /// The voters of the controller's group. They differ from those of the catalog until a change is complete.
+    pub(crate) present_voters: &'a BTreeSet<NodeId>,
     pub(crate) fitness: FitnessOf<'a>,
     pub(crate) moves: &'a MoveHistory,
     pub(crate) scope: &'a Scope,
@@ -250,12 +252,23 @@ fn controller_voters(input: &RoundInput<'_>) -> Option<Command> {
     let voters = placement::controller_voters(catalog, wanted.max(catalog.controller_voters().len()), |node| {
         input.view.connected.contains(&node)
     });
+    let voters = without_dead_newcomers(input, voters);
     let known = voters.iter().all(|voter| catalog.node(*voter).is_some());
     let is_healthy =
         |node| input.view.connected.contains(&node) && (input.fitness)(node, GroupId::CONTROLLER) == Fitness::Fit;
     let needs_change = voters != catalog.controller_voters();
     let voters = if needs_change { voters } else { super::zones::spread_voters(catalog, is_healthy)? };
     (known && !voters.is_empty()).then_some(Command::SetControllerVoters { voters })
+}
+
+/// A node that dies before it votes would hold up the change for good, so the voter that it was to replace stays.
+fn without_dead_newcomers(input: &RoundInput<'_>, mut voters: Vec<NodeId>) -> Vec<NodeId> {
+    let is_alive = |id: &NodeId| input.catalog.node(*id).is_none_or(Node::is_alive);
+    let mut leaving = Vec::from_iter(input.present_voters.iter().filter(|id| is_alive(id) && !voters.contains(id)));
+    for newcomer in voters.iter_mut().filter(|id| !is_alive(id) && !input.present_voters.contains(id)) {
+        *newcomer = leaving.pop().copied().unwrap_or(*newcomer);
+    }
+    voters
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ use crate::testing::{all_fit, all_sealed, all_well, cluster, create, register};
 const DEAD_AFTER: Duration = Duration::from_secs(30);
 static NO_MOVES: MoveHistory = MoveHistory::new();
 
+static NO_VOTERS: BTreeSet<NodeId> = BTreeSet::new();
+
 fn with_stream(nodes: u64, shards: u32) -> Catalog {
     let mut catalog = cluster(nodes);
     create(&mut catalog, "orders", shards);
@@ -24,6 +26,7 @@ fn input<'a>(catalog: &'a Catalog, view: &'a ClusterView) -> RoundInput<'a> {
     RoundInput {
         catalog,
         view,
+        present_voters: &NO_VOTERS,
         fitness: &all_fit,
         moves: &NO_MOVES,
         scope: &Scope::Everything,
@@ -92,6 +95,21 @@ fn a_dead_nodes_replicas_move_a_few_at_a_time_until_none_is_left() {
     assert_eq!(catalog.replicas_on(NodeId(2)), 0);
     assert!(!catalog.controller_voters().contains(&NodeId(2)));
     assert!(catalog.shards().all(|(_, shard)| shard.replicas.len() == 3 && shard.settled));
+}
+
+#[test]
+fn a_draining_voter_stays_if_its_successor_dies_before_it_votes() {
+    let mut catalog = with_stream(4, 1);
+    let change = |node, change| Command::ChangeNode { node: NodeId(node), change, now: UnixMillis(10_000) };
+    catalog.apply(&change(2, NodeChange::Drain)).unwrap();
+    catalog.apply(&Command::SetControllerVoters { voters: [1, 3, 4].map(NodeId).into() }).unwrap();
+    catalog.apply(&change(4, NodeChange::MarkDead)).unwrap();
+    let (view, present_voters) = (all_well(&catalog), [1, 2, 3].map(NodeId).into());
+    let next =
+        |catalog: &Catalog| controller_voters(&RoundInput { present_voters: &present_voters, ..input(catalog, &view) });
+    catalog.apply(&next(&catalog).unwrap()).unwrap();
+    assert_eq!(BTreeSet::from_iter(catalog.controller_voters().iter().copied()), present_voters);
+    assert_eq!(next(&catalog), None);
 }
 
 #[test]

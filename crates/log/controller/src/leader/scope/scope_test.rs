@@ -173,6 +173,7 @@ impl World {
         plan(&RoundInput {
             catalog: &self.catalog,
             view: &self.view,
+            present_voters: &[].into(),
             fitness: &all_fit,
             moves: &MoveHistory::new(),
             scope,
