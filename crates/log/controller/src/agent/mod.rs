@@ -29,7 +29,7 @@ use tracing::{debug, error, info};
 
 use crate::Problems;
 use crate::membership::place::Place;
-use crate::membership::{Membership, Refused, bootstrap, join};
+use crate::membership::{Membership, Refused, bootstrap, join, recovery};
 use crate::node::Node;
 use attach::Ended;
 
@@ -66,7 +66,10 @@ async fn belong_and_follow(agent: &Agent) -> Result<(), Refused> {
     tokio::select! {
         biased;
         ended = recovery_watch::until_recovered(&agent.node, &cluster_id) => ended?,
-        ended = follow_leaders(agent, &cluster_id) => ended?,
+        // The leader of a recovered cluster refuses a survivor that has not heard of the recovery yet.
+        Err(refused) = follow_leaders(agent, &cluster_id) => if !recovery::follow(&agent.node, &cluster_id).await? {
+            return Err(refused);
+        },
     }
     // The node restarts to follow the recovered cluster.
     std::future::pending().await

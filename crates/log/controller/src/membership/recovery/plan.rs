@@ -163,7 +163,7 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
     if !silent.is_empty() {
         let silent = list(silent.iter().copied());
         doubts.push(format!(
-            "{silent} are not responding: data that exists only on them will be lost; bring them back first if you can"
+            "no response from {silent}: data that exists only there will be lost, so first restart what you can"
         ));
     }
     for (disk, _) in &plan.left_out {
@@ -183,14 +183,14 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
     let (gaps, unclear) = (has(Fence::Gap), has(Fence::InDoubt));
     if !gaps.is_empty() {
         doubts.push(format!(
-            "{} lost records that they had acknowledged: any of these records that are not on another node will be \
+            "{} lost acknowledged records: any of these records that are not on another node will be \
              missing",
             list(gaps)
         ));
     }
     if !unclear.is_empty() {
         doubts.push(format!(
-            "{} cannot prove that their logs are complete: records that only they had may be missing",
+            "{} cannot prove to have complete logs: records that no other node had may be missing",
             list(unclear)
         ));
     }
@@ -203,7 +203,8 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
 /// "nodes 1, 2", in order and each once.
 fn list(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let nodes: BTreeSet<NodeId> = nodes.into_iter().collect();
-    format!("nodes {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+    format!("{noun} {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

@@ -205,10 +205,10 @@ fn the_plan_says_what_may_be_missing() {
     };
     let all = [with(sound(1, &[1]), shard(1, 9, none)), with(sound(2, &[1]), shard(1, 12, none))];
     assert_eq!(told(&all, &[], &[]), "");
-    assert!(told(&all, &[], &[3, 4]).contains("nodes 3, 4 are not responding"));
+    assert!(told(&all, &[], &[3, 4]).contains("no response from nodes 3, 4"));
     assert!(told(&all, &[2], &[]).contains("node 2 has newer entries for 1 shards"));
     assert_eq!(told(&all, &[1], &[]), "", "node 2 has more");
-    assert!(told(&[sound(1, &[1]), unsure(2, &[1])], &[], &[]).contains("nodes 2 cannot prove"));
+    assert!(told(&[sound(1, &[1]), unsure(2, &[1])], &[], &[]).contains("node 2 cannot prove"));
     let fenced = [with(sound(1, &[1]), shard(1, 9, SurveyFence::Gap)), sound(2, &[1])];
-    assert!(told(&fenced, &[], &[]).contains("nodes 1 lost records"));
+    assert!(told(&fenced, &[], &[]).contains("node 1 lost acknowledged records"));
 }
