@@ -156,3 +156,24 @@ def test_an_excluded_node_that_recovers_by_itself_does_not_stop_the_real_cluster
             day.start(node)
         assert_all_streams_work(day)
         day.nodes.assert_none_has_exited()
+
+
+@pytest.mark.parametrize("is_topic", [False, True])
+def test_extract_skips_exactly_the_records_that_the_recovered_shard_has(is_topic):
+    with disaster(3, 3) as day:
+        day.create("orders", is_topic=is_topic)
+        day.write("orders")
+        day.nodes.await_all_replicas()
+        day.nodes.stop(1)
+        day.write("orders")
+        day.lose([2, 3])
+        day.recover(1)
+        kept = day.read("orders")
+        (group,) = (str(it["group"]) for it in day.extract(day.data_dir(3)) if it["stream"] == "orders")
+        rest = day.extract(day.data_dir(3), "--group", group, "--after", kept[-1]["sequence_number"])
+        assert sorted(it["data"] for it in kept + rest) == sorted(written.data for written in day.written)
+
+        ending = day.nodes.shards("orders")[0]["ending_sequence_number"]
+        command = [BINARY, "admin", "extract", str(day.data_dir(3)), "--group", group, "--after", ending]
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+        assert (refused.returncode, refused.stdout) == (2, "")

@@ -75,6 +75,7 @@ pub use thalweg_compaction::Options as CompactionOptions;
 pub use thalweg_console::ConsoleMode;
 pub use thalweg_encryption::read_key_file;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
+pub use thalweg_raft::StoredLog;
 pub use thalweg_sealing::OPERATOR_FILE;
 pub use thalweg_shard::{WithdrawnError, WithdrawnReader, extract_records, is_stored_batch};
 pub use tls::{ClientTls, NodeTls, TlsSettings};

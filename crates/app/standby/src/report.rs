@@ -119,8 +119,9 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
         ),
         TroubleCause::OtherCluster => (
             "a second cluster writes the backups, or the source was rolled back",
-            "stop any copy of the source; if the source itself was recovered, replaced or rolled back, run `thalweg \
-             standby stop` and then `thalweg standby follow` again",
+            "stop any copy of the source. If the source itself was recovered, replaced or rolled back, the standby may have \
+             the only copy of some records: keep them with `thalweg standby open`, or delete them with `thalweg \
+             standby stop` and then run `thalweg standby follow` again",
         ),
         TroubleCause::Incomplete => (
             "it cannot load some of the records in the backups",

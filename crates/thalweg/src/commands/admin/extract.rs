@@ -7,7 +7,9 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::output::{json_line, print_text};
-use thalweg_server::{StoppedNode, StoredReplica, StoredShard, WithdrawnReader, extract_records, is_stored_batch};
+use thalweg_server::{
+    StoppedNode, StoredLog, StoredReplica, StoredShard, WithdrawnReader, extract_records, is_stored_batch,
+};
 use thalweg_types::{Clock, GroupId, SequenceNumber, SystemClock, UnixMillis};
 
 use crate::cli::{Format, OutputArgs};
@@ -29,7 +31,7 @@ pub(crate) struct ExtractArgs {
     /// Print the records of the replica of this Raft group, instead of listing the replicas
     #[arg(long, value_name = "N")]
     group: Option<u64>,
-    /// Print only the batches after the one with this sequence number, such as the last one of a recovered shard
+    /// Print only the records after the one with this sequence number, such as the last record of a recovered shard
     #[arg(long, value_name = "SEQUENCE_NUMBER", requires = "group")]
     after: Option<SequenceNumber>,
     /// The key file of the nodes, if the records are encrypted
@@ -91,12 +93,8 @@ async fn print_records(node: &StoppedNode, group: GroupId, args: &ExtractArgs) -
         return Err(Failure::new(Exit::NotFound, text).into());
     };
     let shard = shard.as_ref();
-    let is_foreign = |(after, shard): &(SequenceNumber, &StoredShard)| {
-        (after.shard(), after.created_secs()) != (shard.id, shard.created_at.secs())
-    };
-    if let Some((_, shard)) = args.after.zip(shard).filter(is_foreign) {
-        let text = format!("--after is not a sequence number of this replica's shard, {}/{}", shard.stream, shard.id);
-        return Err(Failure::usage(text).into());
+    if let Some(after) = args.after {
+        check_after(after, &log, shard).await?;
     }
     if let first @ 2.. = log.indexes().start {
         tell(&format!("the records before log entry {first} have expired, were compacted, or are in tiered storage"));
@@ -105,13 +103,42 @@ async fn print_records(node: &StoppedNode, group: GroupId, args: &ExtractArgs) -
         WithdrawnReader::with_key_file(path).with_context(|| format!("cannot use the key file {}", path.display()))
     });
     let keys = keys.transpose()?;
-    let is_wanted = |object: &Value| args.after.is_none_or(|after| object["index"].as_u64() > Some(after.raft_index()));
+    let (mut printed, mut skipped) = (0, 0);
     let print = |object: Value| {
-        let printed = if is_wanted(&object) { print_batch(object, keys.as_ref(), shard) } else { Ok(()) };
-        printed.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        let count = object["record_count"].as_u64().unwrap_or(1);
+        if args.after.is_some_and(|after| object["index"].as_u64() <= Some(after.raft_index())) {
+            skipped += count;
+            return ControlFlow::Continue(());
+        }
+        printed += count;
+        print_batch(object, keys.as_ref(), shard).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     };
     let stopped = extract_records(&log, print).await.with_context(|| format!("cannot read group {}", group.0))?;
-    stopped.break_value().map_or(Ok(()), Err)
+    stopped.break_value().map_or(Ok(()), Err)?;
+    tell(&format!("records printed: {printed}; skipped because of --after: {skipped}"));
+    Ok(())
+}
+
+/// Refuses a number that is not that of a record of this log, because it would skip records that the cluster lacks. The log
+/// may end before the record, or begin after it.
+async fn check_after(after: SequenceNumber, log: &StoredLog, shard: Option<&StoredShard>) -> anyhow::Result<()> {
+    let created = UnixMillis(after.created_secs() * 1000);
+    let is_of_shard = shard.is_none_or(|it| (it.id, it.created_at.secs()) == (after.shard(), created.secs()));
+    let mut is_record = is_of_shard && after != SequenceNumber::shard_end(created, after.shard());
+    if is_record && log.indexes().contains(&after.raft_index()) {
+        let is_meant = |object: &Value| {
+            let arrived_secs = object["arrived_ms"].as_u64().map(|ms| UnixMillis(ms).secs());
+            (object["index"].as_u64(), arrived_secs) == (Some(after.raft_index()), Some(after.record_secs()))
+        };
+        let find = |object| if is_meant(&object) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+        is_record = extract_records(log, find).await?.is_break();
+    }
+    if is_record {
+        return Ok(());
+    }
+    let text = "--after is not the sequence number of a record of this replica. Pass the last line of `thalweg tail STREAM \
+                --shard SHARD --from oldest --no-follow --format '{seq}'`, or omit --after to print all records";
+    Err(Failure::usage(text).into())
 }
 
 /// Prints one record, or the records of an encrypted batch.

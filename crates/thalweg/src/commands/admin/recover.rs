@@ -73,6 +73,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let plan = connection.wait("checking what each node stores", cluster.plan_recovery_without(&left_out)).await?;
     show(&plan, &args)?;
     confirmed(&plan, args.yes)?;
+    tell("starting the recovery; if this command is interrupted, run it again");
     connection.change("recovering the cluster", NODES_COMMAND, cluster.recover(&plan)).await?;
     let finished = connection.wait("waiting for the recovery", timeout(patience, finished(&connection, &plan)));
     if finished.await.is_err() {
@@ -257,7 +258,7 @@ fn confirmed(plan: &Recovery, yes: bool) -> anyhow::Result<()> {
             "The cluster will continue with the data that its nodes still have. Type `{CONFIRMATION}` to begin: "
         ),
         lost => format!(
-            "Nodes {} will never be able to rejoin with their data. Type `{CONFIRMATION}` to continue without them: ",
+            "The excluded nodes ({}) can never rejoin with their data. Type `{CONFIRMATION}` to continue without them: ",
             nodes(lost)
         ),
     };
