@@ -136,11 +136,13 @@ fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> 
 fn step(topic: &Topic, cursor: &Cursor, is_sealed: bool, progress: PartitionProgress) -> Result<Bookmark> {
     let Cursor { key: (_, partition), from, .. } = *cursor;
     let chain = PartitionChain::of(&topic.stream, partition);
-    let routed = match topic.is_compacted() {
+    let shard = topic.stream.shards.get(from.route.shard);
+    // The consumer has finished a parent that has lost its last records.
+    let is_before_shard = shard.is_some_and(|shard| from.offset < shard.inherited_offset(topic.partitions, partition));
+    let routed = match topic.is_compacted() || is_before_shard {
         true => chain.check(from.route, from.offset, &progress),
         false => Routed::Here(progress),
     };
-    let shard = topic.stream.shards.get(from.route.shard);
     let floor = shard.map_or(0, |shard| shard.offset_floor(topic.partitions, partition));
     // A consumer may have read records that a restore has lost. Its offset is below the floor, and it continues there.
     let is_unassigned = !is_sealed && cursor.offset > progress.end.max(floor);
