@@ -20,10 +20,16 @@ def existing_streams(disaster: Disaster) -> list[str]:
     return [stream for stream in disaster.streams if stream in existing]
 
 
+def doubts_catalog(disaster: Disaster) -> bool:
+    return any("newest catalog" in doubt for plan in disaster.plans for doubt in plan["doubts"])
+
+
 def read_all(disaster: Disaster) -> set[str]:
     """The data of all readable records. Each must be at its position, and the records of a key must be in order."""
-    by_data = {written.data: written for written in disaster.written}
-    order = {written.data: nth for nth, written in enumerate(disaster.written)}
+    # A trim is a change of the catalog, so it is lost with the newest catalog.
+    possible = (disaster.trimmed if doubts_catalog(disaster) else []) + disaster.written
+    by_data = {written.data: written for written in possible}
+    order = {written.data: nth for nth, written in enumerate(possible)}
     positions = [(written.stream, written.sequence_number) for written in disaster.written]
     assert len(set(positions)) == len(positions), "a sequence number was used twice"
     found: list[str] = []
@@ -45,10 +51,9 @@ def assert_plans_name(disaster: Disaster, missing: Iterable[Written]) -> None:
     known = {
         (stream, shard["shard"]) for stream in existing_streams(disaster) for shard in disaster.nodes.shards(stream)
     }
-    doubts_catalog = any("newest catalog" in doubt for plan in disaster.plans for doubt in plan["doubts"])
     for written in missing:
         shard = (written.stream, written.shard)
-        assert shard in named or (doubts_catalog and shard not in known), f"no plan has warned of {written}"
+        assert shard in named or (doubts_catalog(disaster) and shard not in known), f"no plan has warned of {written}"
 
 
 def consume(disaster: Disaster, topic: str, expected: set[str]) -> dict[str, tuple[int, int]]:

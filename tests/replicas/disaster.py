@@ -36,6 +36,7 @@ class Disaster:
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
         self.written: list[Written] = []
+        self.trimmed: list[Written] = []
         self.streams: dict[str, int] = {}
         self.topics: set[str] = set()
         self.lost: set[int] = set()

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from aftermath import assert_all_streams_work, read_all
+from aftermath import assert_all_streams_work, consume, read_all
 from aws_clients import aws_client
 from cluster import BINARY
 from disaster import RECOVER, disaster
@@ -157,6 +157,21 @@ def test_a_stream_with_two_replicas_loses_nothing_with_one_disk_and_keeps_its_sh
         assert [shard["shard"] for shard in day.open_shards("orders")] == shards
         day.write("orders")
         assert read_all(day) == data(day.written)
+
+
+def test_a_kafka_consumer_passes_generations_of_shards_that_are_lost():
+    with disaster(3, 3) as day:
+        day.create("orders", replicas=1, is_topic=True)
+        for _ in range(6):
+            day.write("orders")
+            day.split("orders")
+            day.write("orders")
+            day.nodes.insist("stream", "merge", "orders", *(shard["shard"] for shard in day.open_shards("orders")))
+        survivor = day.nodes.shards("orders")[0]["replicas"][0]
+        day.lose(set(day.nodes.ids) - {survivor})
+        day.recover(survivor)
+        readable = assert_all_streams_work(day)
+        assert consume(day, "orders", readable).keys() == readable
 
 
 def test_lease_tables_work_after_the_loss_of_their_majority():

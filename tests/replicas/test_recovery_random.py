@@ -49,6 +49,7 @@ class History:
         stream = self.random.choice(self.available())
         self.day.nodes.insist("stream", "trim", stream, "--before", "now", "--now", "--yes")
         wait_until("the records are deleted", lambda: not self.day.read(stream))
+        self.day.trimmed += [written for written in self.day.written if written.stream == stream]
         self.day.written = [written for written in self.day.written if written.stream != stream]
         self.day.write(stream)
 
