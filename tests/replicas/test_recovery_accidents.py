@@ -154,6 +154,10 @@ def test_an_excluded_node_that_recovers_by_itself_does_not_stop_the_real_cluster
         for node in (1, 2):
             day.nodes.stop(node)
             day.start(node)
+        day.nodes.insist("stream", "ls", "--endpoint", day.nodes.address(1))
+        day.nodes.assert_none_has_exited()
+        # Clients would write to it too; see the known issues.
+        day.nodes.stop(3)
         assert_all_streams_work(day)
         day.nodes.assert_none_has_exited()
 
