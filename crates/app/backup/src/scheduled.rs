@@ -45,8 +45,8 @@ pub struct Schedule {
     pub last_loss_ms: u64,
     pub(crate) probes: Arc<Probes>,
     previous: Arc<Mutex<Option<Previous>>>,
-    /// A schedule begins again after a recovery, and disks are not set back under a running node. So it compares each object
-    /// with its shard only once.
+    /// Each object is compared with its shard only once. A shard's log can be replaced only by a recovery, which restarts
+    /// the schedule, or by a rollback, which restarts the node.
     pub(crate) known: Known,
 }
 

@@ -1,4 +1,4 @@
-//! Notices that the log of a shard is not the one that earlier backups have copied: the disks were set back to a snapshot, a
+//! Notices that the log of a shard is not the one that earlier backups have copied: the disks were rolled back to a snapshot, a
 //! recovery has lost records, or a copy of the cluster has made backups here. Log indexes and the ids of streams are then
 //! given a second time.
 //!

@@ -2,7 +2,7 @@
 //!
 //! [`identity`] is the file that says to which node the directory belongs, and [`node_id`] chooses the id of a new one.
 //! [`sealing`] and [`private_files`] keep what is in the directory from others. [`presence`] notices if it disappears.
-//! [`catalog_file`] has the node's copy of the catalog, and [`stopped`] opens the directory of a node that does not run.
+//! [`catalog_file`] has the node's copy of the catalog, and [`stopped`] opens the directory of a stopped node.
 //!
 //! Holds: an identity without its log is refused; see [`identity`].
 

@@ -261,7 +261,7 @@ impl TieredPart {
         shard: ShardKey,
         at: Progress,
     ) -> Result<TieredRead, StoreError> {
-        // An object with later arrivals ends beyond the part, or is of a cluster that was set back.
+        // An object with later arrivals ends beyond the part, or was written after a rollback.
         let (after, younger): (Vec<TieredObject>, Vec<TieredObject>) =
             objects_around(objects, shard, at.index).await?.into_iter().partition(|it| it.arrived <= self.last_arrived);
         let beyond = Vec::from_iter(younger.into_iter().filter(|it| it.next > self.next_index));
@@ -328,7 +328,7 @@ impl TieredPart {
         })
     }
 
-    /// Whether the batches with indexes of the part arrived in time for it. Those of a cluster that was set back are later.
+    /// Whether the batches with indexes of the part arrived in time for it. Those written after a rollback are later.
     fn is_of_same_log(&self, batches: &[(StoredBatch, usize)]) -> bool {
         batches.iter().all(|(stored, _)| stored.index >= self.next_index || stored.arrived <= self.last_arrived)
     }

@@ -1,4 +1,4 @@
-//! The data directory of a node that does not run, opened to read the records of its replicas.
+//! The data directory of a stopped node, opened to read the records of its replicas.
 //!
 //! Holds: the directory is opened and closed as by a start and an orderly stop of its node, so the node can start from it
 //! afterwards. No replica is opened or deleted, and no other node is contacted.

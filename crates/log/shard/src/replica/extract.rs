@@ -1,4 +1,4 @@
-//! Reads the records of a replica that does not run, for an operator who wants them back after a recovery.
+//! Reads the records of a replica on a stopped node, for an operator who wants them back after a recovery.
 //!
 //! Holds: it returns the records that the replica would serve if its whole log were committed. The last of them may never
 //! have been acknowledged. Records that are only in tiered objects are not among them.
