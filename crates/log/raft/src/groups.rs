@@ -31,7 +31,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::adapter::Raft;
-use crate::adapter::applier::Applier;
+use crate::adapter::applier::{self, Applier};
 use crate::adapter::config::raft_config;
 use crate::adapter::log_store::LogStore;
 use crate::adapter::network::{GroupNetwork, MetricsWatches, RaftMetricsCell};
@@ -106,7 +106,14 @@ impl RaftGroups {
         }
         let node = &self.0.node;
         let log = node.log.group(id);
-        if log.is_ending() {
+        let is_unusable = log.state().fence.is_up() && applier::contradicts_checkpoint(&log)?;
+        if is_unusable {
+            tracing::error!(
+                group = %id,
+                "the group's checkpoint does not match its log; its peers must send it a snapshot and the log"
+            );
+        }
+        if is_unusable || log.is_ending() {
             log_io::durable(|done| log.destroy(done)).await?;
         }
         let applier = Applier::open(log.clone(), machine)?;

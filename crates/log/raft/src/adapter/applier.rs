@@ -145,6 +145,14 @@ fn checkpoint_of(log: &GroupLog) -> Result<Option<(u64, Bytes)>, RestoreError> {
     log.checkpoint().map_err(|error| RestoreError(error.to_string()))
 }
 
+/// Whether the log has another entry than the one that its checkpoint has applied last. Damage can bring back entries that a
+/// later leader has replaced, and readers would receive them as applied.
+pub(crate) fn contradicts_checkpoint(log: &GroupLog) -> Result<bool, RestoreError> {
+    let Some((_, mut checkpoint)) = checkpoint_of(log)? else { return Ok(false) };
+    let (applied, _) = take_header(&mut checkpoint)?;
+    Ok(applied.is_some_and(|id| log.read_term(id.index).is_some_and(|term| term != codec::term_of(&id))))
+}
+
 /// Bytes that are read at once for [`visit_after`].
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 

@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use thalweg_raft::{Group, GroupStatus};
-use thalweg_storage::MemoryStore;
+use thalweg_storage::{Done, MemoryStore};
 use thalweg_types::{GroupId, NodeId};
 
-use crate::support::{Cluster, DAMAGE_MARK, PATIENCE, assert_quick, bodies, leader_of, put};
+use crate::support::{Cluster, DAMAGE_MARK, PATIENCE, assert_quick, bodies, leader_of, put, trim};
 
 /// What is left of a node that ended.
 type NodeData = (tempfile::TempDir, Arc<MemoryStore>);
@@ -300,4 +301,39 @@ async fn a_replica_that_returned_votes_only_when_its_disk_knows_that_it_may() {
     };
     tokio::time::timeout(PATIENCE, leads).await.expect("it votes once it may");
     put(&returned, "after").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_whose_checkpoint_includes_replaced_entries_serves_none_of_them() {
+    let mut cluster = Cluster::start(3).await;
+    let groups = cluster.open_all(1, &ALL).await;
+    let (values, last) = put_values(&leader_of(&groups).await).await;
+    trim(&groups, last - 10).await;
+    drop(groups);
+    let parts = cluster.stop_without_close(3).await;
+    cluster.restart(3, parts).await;
+
+    let node = &cluster.node(3).log;
+    let (log, checkpoint) = (node.group(GroupId(1)), node.group(GroupId(1)).checkpoint().unwrap());
+    let mut replaced = log.read(last - 9, last + 2, usize::MAX).unwrap();
+    assert_eq!(replaced.last().map(|entry| entry.index), checkpoint.as_ref().map(|(applied, _)| *applied));
+    for entry in &mut replaced {
+        (entry.term, entry.body) = (entry.term + 1, "replaced".into());
+    }
+    let (trimmed, term) = log.state().trimmed.unwrap();
+    durable(|done| log.destroy(done)).await;
+    durable(|done| log.install(trimmed, term, Bytes::new(), done)).await;
+    durable(|done| log.append(replaced, true, done)).await;
+    log.set_checkpoint_source(Arc::new(move || checkpoint.clone()));
+    durable(|done| log.trim(trimmed, term, done)).await;
+
+    let replica = cluster.open(3, 1, &ALL).await;
+    assert_eq!(bodies(&replica, last).await[..10], values[10..]);
+    fence_comes_down(&replica).await;
+}
+
+async fn durable(change: impl FnOnce(Done)) {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    change(Box::new(move |result| drop(sender.send(result))));
+    answer.await.unwrap().unwrap();
 }

@@ -5,6 +5,10 @@
 //! state at the trim point. If nothing is trimmed, applying the entries again gives the state. Otherwise the
 //! group is emptied, and its peers send it a snapshot and the log.
 //!
+//! What is left of a damaged log may be older than the record store. It can then end with entries that a later leader has
+//! replaced. Those that follow the store's entries with a lower term are removed here. Those that the checkpoint includes
+//! can be recognised only by the group's owner, which can read the checkpoint's term.
+//!
 //! Holds: entries that are removed here are first removed durably in the log, so that no later start brings a
 //! part of them back.
 
@@ -33,8 +37,12 @@ pub(crate) fn fence_all(
     let mut records = Vec::new();
     let is_here = |group: &GroupId, state: &LogState| state.exists() || gaps.contains_key(group);
     for (group, state) in groups.iter_mut().filter(|(group, state)| is_here(group, state)) {
-        if gaps.get(group).is_some_and(|gap| state.log.end() < *gap) {
-            // Otherwise a later start would join the entries behind the gap to those that peers sent back.
+        let is_replaced = has_replaced_tail(state);
+        if is_replaced {
+            state.truncate(state.log.moved_end());
+        }
+        if is_replaced || gaps.get(group).is_some_and(|gap| state.log.end() < *gap) {
+            // Otherwise a later start would join these entries, or those behind the gap, to those that peers sent back.
             records.push(control_records::truncate(*group, state.log.end().saturating_sub(1)));
         }
         if !checkpoint_fits(state) {
@@ -78,6 +86,12 @@ pub(crate) fn fence_unsaved(
         }
         state.dirty |= state.exists();
     }
+}
+
+fn has_replaced_tail(state: &LogState) -> bool {
+    let first_hot = state.log.moved_end();
+    let last_moved_term = first_hot.checked_sub(1).and_then(|index| state.log.term_of(index));
+    state.log.term_of(first_hot).is_some_and(|term| Some(term) < last_moved_term)
 }
 
 fn checkpoint_fits(state: &LogState) -> bool {

@@ -272,3 +272,21 @@ fn a_group_whose_checkpoint_does_not_fit_what_is_left_of_its_log_begins_anew() {
     assert_eq!(read_all(&node.log.group(A), 15, 1000), entries(15..20, 100));
     assert!(!node.log.group(A).state().fence.is_up());
 }
+
+#[test]
+fn replaced_entries_do_not_return_behind_their_replacements_when_the_log_loses_its_end() {
+    let node = Node::start();
+    node.put(A, entries(0..10, 100));
+    node.write();
+    let before = node.disk.fork();
+    node.log.group(A).truncate_after(4, ignored());
+    node.put(A, entries_of_term(5..8, 2, 100));
+    node.log.group(A).set_applied(7);
+    node.log.flush().unwrap();
+    let mut node = Node { disk: before, ..node }.restart();
+    assert!(node.report.damaged.is_some());
+    for _ in 0..2 {
+        assert_eq!(read_all(&node.log.group(A), 0, 1000), [entries(0..5, 100), entries_of_term(5..8, 2, 100)].concat());
+        node = node.crash();
+    }
+}
