@@ -146,6 +146,7 @@ def test_an_excluded_node_that_recovers_by_itself_does_not_stop_the_real_cluster
     with disaster(3, 3) as day:
         day.create("orders", replicas=1, shards=3)
         day.write("orders")
+        day.nodes.run("stream", "create", "probe")
         day.lose([3])
         day.recover(1)
         with day.nodes.paused(1), day.nodes.paused(2):
@@ -156,8 +157,11 @@ def test_an_excluded_node_that_recovers_by_itself_does_not_stop_the_real_cluster
             day.start(node)
         day.nodes.insist("stream", "ls", "--endpoint", day.nodes.address(1))
         day.nodes.assert_none_has_exited()
-        # Clients would write to it too; see the known issues.
-        day.nodes.stop(3)
+        # A client tries every address that it has learned while its own nodes have no majority.
+        with day.nodes.paused(2):
+            day.nodes.attempt("put", "probe", "--key", "key", "--deadline", "15s", given="stray\n", seconds=15)
+        assert "stray" not in day.at(3, "tail", "probe", "--from", "oldest", "--no-follow").stdout
+        assert [node["node"] for node in day.nodes.insist("admin", "nodes") if node["excluded"]] == [3]
         assert_all_streams_work(day)
         day.nodes.assert_none_has_exited()
 

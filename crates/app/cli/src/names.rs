@@ -205,6 +205,7 @@ mod tests {
             controller_voter: false,
             present_replica_count: None,
             problems: Vec::new(),
+            is_excluded: false,
         }
     }
 

@@ -188,7 +188,8 @@ impl Cluster {
     }
 
     pub(crate) fn description(pool: &Pool, answer: v1::DescribeClusterResponse) -> ClusterDescription {
-        pool.learn(answer.nodes.iter().map(|node| &node.public_address));
+        let is_member = |node: &&v1::Node| !node.is_excluded && node.state() != v1::NodeState::Removed;
+        pool.learn(answer.nodes.iter().filter(is_member).map(|node| &node.public_address));
         let account = answer.account.unwrap_or_default();
         ClusterDescription {
             account: wire::account(&account),

@@ -220,6 +220,8 @@ pub struct NodeDescription {
     pub present_replica_count: Option<u32>,
     /// What is wrong with it although it runs, in texts for people.
     pub problems: Vec<String>,
+    /// Whether a recovery has excluded it.
+    pub is_excluded: bool,
 }
 
 impl From<v1::Node> for NodeDescription {
@@ -237,6 +239,7 @@ impl From<v1::Node> for NodeDescription {
             controller_voter: wire.controller_voter,
             present_replica_count: wire.present_replica_count,
             problems: wire.problems,
+            is_excluded: wire.is_excluded,
         }
     }
 }

@@ -228,7 +228,8 @@ fn cells(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancing
         (true, true) => ", done",
         (true, false) => "",
     };
-    let state = format!("{}{remark}", state(node.state));
+    let is_excluded = node.is_excluded && node.state != NodeState::Removed;
+    let state = if is_excluded { "excluded".to_owned() } else { format!("{}{remark}", state(node.state)) };
     vec![
         node.id.to_string(),
         state,
@@ -252,6 +253,7 @@ fn object(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancin
         "node": node.id.0,
         "state": state(node.state),
         "connected": node.connected,
+        "excluded": node.is_excluded,
         "zone": node.zone,
         "leaders": node.leader_count,
         "replicas": node.replica_count,
@@ -342,6 +344,7 @@ mod tests {
             controller_voter: true,
             present_replica_count: Some(present),
             problems: Vec::new(),
+            is_excluded: false,
         }
     }
 

@@ -114,7 +114,14 @@ pub(crate) fn node(image: &ClusterImage, node: &Node) -> v1::Node {
         controller_voter: image.catalog.controller_voters().contains(&node.id),
         present_replica_count: None,
         problems: Vec::new(),
+        is_excluded: node.is_excluded,
     }
+}
+
+/// A node in a routing image. The address of a node that is gone may belong to another cluster, which would accept records.
+pub(crate) fn routed_node(image: &ClusterImage, known: &Node) -> v1::Node {
+    let public_address = if known.is_gone() { String::new() } else { known.public_address.clone() };
+    v1::Node { public_address, ..node(image, known) }
 }
 
 fn node_state(state: NodeState) -> v1::NodeState {

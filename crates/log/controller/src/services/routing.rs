@@ -172,7 +172,7 @@ impl Sent {
     fn advance(&mut self, image: &ClusterImage, stream: &Stream, accepts_partial: bool) -> Vec<Vec<ShardId>> {
         let common = WatchRoutingResponse {
             stream: Some(present::summary(stream)),
-            nodes: image.catalog.nodes().map(|node| present::node(image, node)).collect(),
+            nodes: image.catalog.nodes().map(|node| present::routed_node(image, node)).collect(),
             accepts_compressed: image.catalog.feature_level() >= FeatureLevel::NAMED_PEERS,
             ..WatchRoutingResponse::default()
         };

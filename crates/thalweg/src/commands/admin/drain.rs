@@ -268,6 +268,7 @@ mod tests {
             controller_voter: id != 4,
             present_replica_count: None,
             problems: Vec::new(),
+            is_excluded: false,
         };
         (1..).zip([NodeState::Active, NodeState::Active, third, NodeState::Draining]).map(node).collect()
     }

@@ -137,6 +137,7 @@ mod tests {
             controller_voter: true,
             present_replica_count: None,
             problems: Vec::new(),
+            is_excluded: false,
         }
     }
 
