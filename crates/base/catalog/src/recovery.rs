@@ -26,6 +26,10 @@ use crate::{
 /// More revisions, groups, streams and reshards than the lost nodes can have created without the survivors.
 pub(crate) const IDS_SKIPPED: u64 = 1 << 20;
 
+/// How long no record expires after the controller is recovered, so that an operator can repeat a lost increase of a
+/// retention. A stream with the shortest retention grows by a quarter meanwhile.
+pub const EXPIRY_PAUSE_HOURS: u64 = 6;
+
 /// A step of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoveryChange {

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::history_ids::first_shard_id;
-use crate::recovery::IDS_SKIPPED;
+use crate::recovery::{EXPIRY_PAUSE_HOURS, IDS_SKIPPED};
 use crate::revisions::summary::Summary;
+use crate::streams::stream::HOUR_MS;
 use crate::{
     Applied, Catalog, FeatureLevel, FormerCluster, NodeChange, NodeState, Outcome, RecoveryChange, RecoveryPlan,
     Refusal, ReshardId, Shard, ShardLoss, ShardRecovery, Survivors,
@@ -37,6 +38,7 @@ impl Catalog {
         let mut next = self.clone();
         next.rename_cluster(new, &plan.lost_nodes);
         next.skip_ids(new.now)?;
+        next.pause_expiry(new.now)?;
         next.feature_level = next.feature_level.max(FeatureLevel::RECOVERY);
         next.controller_voters = vec![new.founder];
         for node in &survivors.nodes {
@@ -165,6 +167,14 @@ impl Catalog {
         ids.dedup();
         let former = |id| FormerCluster { id, lost_nodes: lost_nodes.to_vec(), first_unknown_stream };
         cluster.former.extend(ids.into_iter().map(former));
+    }
+
+    fn pause_expiry(&mut self, now: UnixMillis) -> Result<(), Refusal> {
+        let names: Vec<StreamName> = self.streams.by_name().keys().cloned().collect();
+        for name in &names {
+            self.stream_mut(name)?.expiry_resumes_at = Some(UnixMillis(now.0 + EXPIRY_PAUSE_HOURS * HOUR_MS));
+        }
+        Ok(())
     }
 
     fn skip_ids(&mut self, now: UnixMillis) -> Result<(), Refusal> {

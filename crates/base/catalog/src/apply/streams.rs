@@ -76,6 +76,7 @@ impl Catalog {
             created_at: now,
             trimmed_until: UnixMillis(0),
             dropped_until: None,
+            expiry_resumes_at: None,
             tiering: StreamTiering::default(),
             encryption: StreamEncryption::default(),
             reshards: Vec::new(),

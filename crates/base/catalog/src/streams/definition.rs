@@ -246,6 +246,7 @@ impl StreamDefinition {
             created_at: self.created_at,
             trimmed_until: self.trimmed_until,
             dropped_until: None,
+            expiry_resumes_at: None,
             tiering: StreamTiering { grace: self.retention_grace, ..StreamTiering::default() },
             encryption: StreamEncryption { is_changing: false, ..self.encryption.clone() },
             reshards: Vec::new(),

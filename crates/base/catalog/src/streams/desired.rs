@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 use thalweg_types::{
     GroupId, HashRange, KeyVersion, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
 };
@@ -74,6 +75,8 @@ pub struct ReplicaSpec {
     pub trimmed_until: UnixMillis,
     /// Records older than this are deleted, even if a job holds them.
     pub dropped_until: Option<UnixMillis>,
+    /// See [`Stream::expiry_resumes_at`].
+    pub expiry_resumes_at: Option<UnixMillis>,
     /// Set after the retention of a tiered stream was lowered.
     pub retention_grace: Option<RetentionGrace>,
     /// The abandoned objects of the shard, by log index. Readers skip them.
@@ -111,9 +114,10 @@ impl ReplicaSpec {
         expired_until(self.retention_hours, self.trimmed_until, now)
     }
 
-    /// The grace period of a lower retention, unless it has ended.
+    /// The grace period of a lower retention, unless it has ended. A recovery may have lowered the retention from any value.
     pub fn running_grace(&self, now: UnixMillis) -> Option<RetentionGrace> {
-        self.retention_grace.filter(|grace| grace.runs_at(now))
+        let unlimited = |until| RetentionGrace { previous_hours: RETENTION_HOURS_UNLIMITED, until: Some(until) };
+        self.expiry_resumes_at.map(unlimited).into_iter().chain(self.retention_grace).find(|grace| grace.runs_at(now))
     }
 
     /// Records that arrived before this time have expired, and no change of the retention brings them back.
@@ -175,7 +179,7 @@ fn common_terms(stream: &Stream) -> impl PartialEq {
         stream.id,
         stream.retention_hours,
         stream.trimmed_until,
-        stream.dropped_until,
+        (stream.dropped_until, stream.expiry_resumes_at),
         stream.tiering.clone(),
         stream.settings.size_limit,
         stream.settings.compaction(),
@@ -221,6 +225,7 @@ impl ReplicaSpec {
             retention_hours: stream.retention_hours,
             trimmed_until: stream.trimmed_until,
             dropped_until: stream.dropped_until,
+            expiry_resumes_at: stream.expiry_resumes_at,
             retention_grace: stream.tiering.grace,
             gaps: stream.tiering.gaps(shard.id).cloned().collect(),
             size_limit: stream.settings.size_limit,

@@ -21,7 +21,7 @@ use crate::{
 const SHARD_IDS_STEP: u32 = 1_000_000;
 
 /// Milliseconds in an hour.
-const HOUR_MS: u64 = 3_600_000;
+pub(crate) const HOUR_MS: u64 = 3_600_000;
 
 /// A stream as the catalog holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +52,9 @@ pub struct Stream {
     /// until retention ends, so that their readers find the children. Only moves forward.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_until: Option<UnixMillis>,
+    /// No record expires before this time, because a recovery may have lost a change of the retention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_resumes_at: Option<UnixMillis>,
     /// What is known about its tiered records.
     #[serde(default, skip_serializing_if = "StreamTiering::is_default")]
     pub tiering: StreamTiering,
@@ -236,9 +239,16 @@ impl Stream {
 
     /// Changes the retention. Records that have expired by `now` stay deleted, even if the new one is longer.
     pub(crate) fn retain_for(&mut self, hours: u32, now: UnixMillis) {
-        self.trimmed_until = self.expired_until(now);
+        self.end_retention_of(self.retention_hours, now);
         self.retention_hours = hours;
         self.tiering.grace = None;
+    }
+
+    /// Makes the expiry by a retention that is being replaced final. A recovery's pause of the expiry ends instead.
+    pub(super) fn end_retention_of(&mut self, hours: u32, now: UnixMillis) {
+        if self.expiry_resumes_at.take().is_none_or(|resumes| resumes <= now) {
+            self.trimmed_until = expired_until(hours, self.trimmed_until, now);
+        }
     }
 
     /// Number of shards that count towards limits: the open ones, and those that a stream that is being

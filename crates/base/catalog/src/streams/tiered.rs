@@ -8,7 +8,6 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use thalweg_types::{ShardId, UnixMillis};
 
-use super::stream::expired_until;
 use crate::Stream;
 use crate::utc::Utc;
 
@@ -192,7 +191,7 @@ impl Stream {
     pub(crate) fn retain_with_grace(&mut self, hours: u32, grace_secs: u64, now: UnixMillis) {
         let running = self.tiering.grace.filter(|grace| grace.runs_at(now));
         let previous_hours = running.map_or(self.retention_hours, |grace| grace.previous_hours);
-        self.trimmed_until = expired_until(previous_hours, self.trimmed_until, now);
+        self.end_retention_of(previous_hours, now);
         let until = (now > UnixMillis(0)).then(|| UnixMillis(now.0.saturating_add(grace_secs * 1_000)));
         self.tiering.grace = match hours < self.retention_hours {
             true => Some(RetentionGrace { previous_hours, until }),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use thalweg_catalog::{
     Catalog, Command, FeatureLevel, LogIntegrity, NewController, NewStream, NodeChange, Observations, RecoveryChange,
-    RecoveryPlan, Refusal, SetAsideReplica, Shard, ShardLoss, Step, SurvivingReplica, Survivors, desired_replicas,
-    recovery, reshard,
+    RecoveryPlan, Refusal, RetentionChange, SetAsideReplica, Shard, ShardLoss, Step, SurvivingReplica, Survivors,
+    desired_replicas, recovery, reshard,
 };
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId, UnixMillis};
 
@@ -271,4 +271,19 @@ proptest! {
             prop_assert!(2 * alive > shard.replicas.len() && !shard.is_sealed_by_recovery, "{shard:?}");
         }
     }
+}
+
+#[test]
+fn a_lost_increase_of_the_retention_can_be_repeated_before_anything_expires() {
+    let mut after = recovered_on_node_3(&cluster_with_stream(1), at_hour(100));
+    let deletable_until = |catalog: &Catalog, now| desired_replicas(catalog, NodeId(3))[0].deletable_until(now);
+    assert_eq!(deletable_until(&after, at_hour(105)), UnixMillis(0));
+    assert_eq!(deletable_until(&after, at_hour(106)), at_hour(82));
+
+    let raise = |now| Command::SetRetention { stream: name("s"), hours: 96, change: RetentionChange::Increase, now };
+    let mut late = after.clone();
+    late.apply(&raise(at_hour(106))).unwrap();
+    assert_eq!(deletable_until(&late, at_hour(106)), at_hour(82), "what has expired stays deleted");
+    after.apply(&raise(at_hour(101))).unwrap();
+    assert_eq!(deletable_until(&after, at_hour(101)), at_hour(5), "the new retention applies at once");
 }

@@ -267,6 +267,7 @@ pub(crate) fn spec(shard: u32, nodes: &[u64]) -> ReplicaSpec {
         retention_hours: 24,
         trimmed_until: UnixMillis(0),
         dropped_until: None,
+        expiry_resumes_at: None,
         retention_grace: None,
         gaps: Vec::new(),
         size_limit: None,

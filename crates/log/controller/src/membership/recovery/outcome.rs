@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_catalog::recovery::EXPIRY_PAUSE_HOURS;
 use thalweg_catalog::{Catalog, RecoveryPlan, SetAsideReplica, ShardLoss, StreamStatus};
 use thalweg_proto::v1::{self, RecoverClusterResponse, RecoveryDisk, ShardPlace};
 use thalweg_raft::Fence;
@@ -91,7 +92,7 @@ pub(crate) fn with_disks(of_plan: RecoverClusterResponse, plan: &Plan<'_>) -> Re
         all_doubts.push(format!(
             "the survivors cannot prove that revision {} is the newest catalog: streams, splits, merges and settings \
              after it are lost, with the records of such shards that no survivor has. If a retention was raised since, \
-             the older one deletes records at once",
+             raise it again within {EXPIRY_PAUSE_HOURS} hours, during which no record expires",
             of_plan.revision
         ));
     }
