@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from moto.core import enable_iam_authentication
 
 from aws_clients import aws_client
 from brokers import Topic, numbered, texts
-from cluster import KEY, eventually
+from cluster import BINARY, KEY, eventually
 
 ENCRYPTION = ("admin", "encryption")
 MANUAL = Path(__file__).parents[2] / "docs/operating/encryption-kms.md"
@@ -126,6 +127,24 @@ def test_an_outage_is_reported_and_stops_only_a_node_that_restarts(cluster, moto
     write(cluster, "third")
     assert read(cluster) == ["first", "second", "third"]
     await_health(cluster)
+
+
+def test_the_records_of_a_stopped_node_can_be_extracted(cluster, moto, tmp_path):
+    create_orders(cluster, moto.create_key())
+    cluster.nodes[0].terminate()
+    cluster.nodes[0].wait()
+
+    def extract(*options):
+        command = [BINARY, "admin", "extract", cluster.folder / "node-0", *options]
+        return subprocess.run(command, env=cluster.environment, capture_output=True, text=True, timeout=60)
+
+    (group,) = (str(it["group"]) for it in map(json.loads, extract().stdout.splitlines()) if it["stream"] == "orders")
+    refused = extract("--group", group)
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "--config" in refused.stderr
+    (tmp_path / "node.toml").write_text('outgoing_hosts = ["127.0.0.1"]')
+    extracted = extract("--group", group, "--config", tmp_path / "node.toml")
+    assert [json.loads(line)["data"] for line in extracted.stdout.splitlines()] == ["first"], extracted.stderr
 
 
 def test_a_key_that_does_not_work_is_not_added(cluster, moto):

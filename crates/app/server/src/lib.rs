@@ -77,5 +77,5 @@ pub use thalweg_encryption::read_key_file;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
 pub use thalweg_raft::StoredLog;
 pub use thalweg_sealing::OPERATOR_FILE;
-pub use thalweg_shard::{WithdrawnError, WithdrawnReader, extract_records, is_stored_batch};
+pub use thalweg_shard::{WithdrawnError, WithdrawnReader, extract_records};
 pub use tls::{ClientTls, NodeTls, TlsSettings};

@@ -6,7 +6,7 @@
 mod drawn;
 mod error;
 mod listeners;
-mod options;
+pub(crate) mod options;
 mod own_client;
 mod serve;
 

@@ -41,7 +41,7 @@ pub use options::Options;
 pub use replica::Replica;
 pub use replica::compaction::BaseError;
 pub use replica::extract::{ExtractError, extract_records};
-pub use replica::withdrawn::{WithdrawnError, WithdrawnReader, is_stored_batch};
+pub use replica::withdrawn::{WithdrawnError, WithdrawnReader};
 pub use service::{
     Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, partition_service, queue_shard_service,
     record_service, table_service, traffic_service,

@@ -11,12 +11,16 @@ use std::sync::Arc;
 
 use thalweg_catalog::Catalog;
 use thalweg_controller::{Identity, load_catalog};
+use thalweg_encryption::KeyService;
 use thalweg_raft::StoredLog;
 use thalweg_storage::{Driver, RocksOptions, Sealing};
 use thalweg_types::{GroupId, Incarnation, NodeId, ShardId, StreamName, UnixMillis};
 use thalweg_wal::RealDisk;
+use tokio::sync::watch;
 
 use super::{Data, Rebuild, identity, open_store, sealing};
+use crate::kms::KmsKeys;
+use crate::node::options::outside;
 use crate::{Config, StartError};
 
 /// The data of a stopped node. It stays locked until [`close`](Self::close).
@@ -99,6 +103,17 @@ impl StoppedNode {
         };
         let groups = BTreeSet::from_iter(self.data.log.groups());
         groups.into_iter().filter(|group| *group != GroupId::CONTROLLER).map(replica).collect()
+    }
+
+    /// Whether the node's copy of the catalog has keys from AWS KMS.
+    pub fn has_kms_keys(&self) -> bool {
+        self.catalog.as_ref().is_ok_and(|catalog| catalog.kms_keys().next().is_some())
+    }
+
+    /// Fetches the data keys of those keys, as a node with this configuration would.
+    pub fn kms_keys(&self, config: &Config) -> Result<Arc<dyn KeyService>, StartError> {
+        let (_, catalog) = watch::channel(Arc::new(self.catalog.as_ref().cloned().unwrap_or_default()));
+        Ok(Arc::new(KmsKeys::new(catalog, outside(config, &[])?, config.encryption_kms_recheck)))
     }
 
     /// Closes the log. Blocks.

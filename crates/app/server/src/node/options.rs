@@ -35,7 +35,7 @@ pub(super) fn calling(
         client,
         address: public_address(config, listeners),
         seed,
-        outside: outside(config, listeners)?,
+        outside: outside(config, &[listeners.public(), listeners.peer(), listeners.admin()])?,
         triggers: thalweg_triggers::TriggerOptions::default(),
         compaction: thalweg_compaction::Options {
             window: config.compaction_window,
@@ -56,12 +56,12 @@ pub(super) fn load_tls(config: &Config) -> Result<Option<Tls>, StartError> {
     Ok(config.tls.as_ref().map(|tls| Tls::load(tls, has_others)).transpose()?)
 }
 
-/// What the node may use outside the cluster.
-fn outside(config: &Config, listeners: &Listeners) -> Result<Outside, StartError> {
+/// What a node that listens on `own_addresses` may use outside the cluster.
+pub(crate) fn outside(config: &Config, own_addresses: &[SocketAddr]) -> Result<Outside, StartError> {
     let rules = config.outgoing_hosts.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?;
-    let own_ports = [listeners.public(), listeners.peer(), listeners.admin()].map(|address| address.port());
+    let own_ports = own_addresses.iter().map(SocketAddr::port).collect();
     let placeless = if config.buckets_as_folders { PlacelessBuckets::Folders } else { PlacelessBuckets::Refused };
-    let outgoing = Outgoing::new(rules, own_ports.to_vec()).through(proxy(config)?);
+    let outgoing = Outgoing::new(rules, own_ports).through(proxy(config)?);
     let keys = NodeKeys {
         credentials_file: config.outgoing_credentials_file.clone().map(Into::into),
         token_file: config.outgoing_token_file.clone(),

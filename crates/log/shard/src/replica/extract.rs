@@ -30,18 +30,22 @@ pub enum ExtractError {
 /// Calls `visit` with each record as a JSON object, oldest first, until it breaks. An encrypted batch is one object.
 pub async fn extract_records<B>(
     log: &StoredLog,
-    mut visit: impl FnMut(Value) -> ControlFlow<B>,
+    mut visit: impl AsyncFnMut(Value) -> ControlFlow<B>,
 ) -> Result<ControlFlow<B>, ExtractError> {
     let shared = SharedState::new();
     log.replay(Box::new(ShardMachine(shared.clone()))).await?;
     let state = shared.with(ReplicatedState::clone);
-    let mut visit_entry =
-        |entry: &CommittedEntry, facts| describe(facts, &entry.payload.body).into_iter().try_for_each(&mut visit);
+    let mut visit_entry = async |entry: &CommittedEntry, facts| {
+        for object in describe(facts, &entry.payload.body) {
+            visit(object).await?;
+        }
+        ControlFlow::Continue(())
+    };
     // The survivors of a compaction are older than the appends that precede them in the log.
     for index in base_indexes(&state) {
         for entry in log.read(index, 1).await?.entries.iter().filter(|entry| entry.index == index) {
             let facts = EntryFacts { index, arrived: Default::default(), record_count: 0 };
-            if let stopped @ ControlFlow::Break(_) = visit_entry(entry, facts) {
+            if let stopped @ ControlFlow::Break(_) = visit_entry(entry, facts).await {
                 return Ok(stopped);
             }
         }
@@ -54,7 +58,7 @@ pub async fn extract_records<B>(
             let appended = ShardCommand::decode(&entry.payload.head).ok().and_then(|command| command.appended());
             let Some((arrived, record_count)) = appended else { continue };
             let facts = EntryFacts { index: entry.index, arrived, record_count };
-            if let stopped @ ControlFlow::Break(_) = visit_entry(entry, facts) {
+            if let stopped @ ControlFlow::Break(_) = visit_entry(entry, facts).await {
                 return Ok(stopped);
             }
         }

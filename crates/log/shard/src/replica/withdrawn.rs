@@ -3,14 +3,14 @@
 //! Holds: no batch is omitted, and an encrypted batch is saved encrypted.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use thalweg_encryption::{Key, KeyError, KeyFileError, read_key_file};
+use thalweg_encryption::{KeyError, KeyFileError, KeyService, Keyring, read_key_file};
 use thalweg_types::{
-    AttributeFields, BatchError, Envelope, KeyName, KeyReference, RecordBatch, RecordRef, TopicBatch, TopicRecord,
-    UnixMillis,
+    AttributeFields, BatchError, Envelope, RecordBatch, RecordRef, StreamId, TopicBatch, TopicRecord, UnixMillis,
 };
 
 use crate::command::EntryFacts;
@@ -26,43 +26,44 @@ pub enum WithdrawnError {
     /// The batch is damaged.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The key file lacks the key, or the batch was modified.
+    /// The key is not available, or the batch was modified.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// Only nodes have a connection to KMS.
-    #[error("the batch needs the AWS KMS key `{0}`, but only keys from a key file are supported: keep the file")]
-    Kms(KeyName),
 }
 
 /// Decrypts withdrawn records without a running node.
-#[derive(Debug)]
-pub struct WithdrawnReader(Vec<Key>);
+#[derive(Debug, Default)]
+pub struct WithdrawnReader(Keyring);
 
 impl WithdrawnReader {
     /// A reader with the keys of this file. This function blocks.
     pub fn with_key_file(path: &Path) -> Result<WithdrawnReader, KeyFileError> {
-        read_key_file(path).map(WithdrawnReader)
+        let keyring = Keyring::default();
+        keyring.set_file_keys(read_key_file(path)?);
+        Ok(WithdrawnReader(keyring))
+    }
+
+    /// Lets the reader also use the keys of a service, such as AWS KMS.
+    pub fn set_service(&self, service: Arc<dyn KeyService>) {
+        self.0.set_service(service);
     }
 
     /// The objects that an unencrypted stream would have in place of this line.
-    pub fn decrypt(&self, line: &str) -> Result<Vec<Value>, WithdrawnError> {
+    pub async fn decrypt(&self, line: &str) -> Result<Vec<Value>, WithdrawnError> {
         let object: Value = serde_json::from_str(line).map_err(|_| WithdrawnError::Malformed)?;
-        self.decrypt_object(object)
+        self.decrypt_object(object).await
     }
 
     /// The same for the object of a line.
-    pub fn decrypt_object(&self, object: Value) -> Result<Vec<Value>, WithdrawnError> {
+    pub async fn decrypt_object(&self, object: Value) -> Result<Vec<Value>, WithdrawnError> {
         let index = object["index"].as_u64().ok_or(WithdrawnError::Malformed)?;
         let Some(stored) = object[STORED_BATCH].as_str() else { return Ok(vec![object]) };
         let arrived = UnixMillis(object["arrived_ms"].as_u64().ok_or(WithdrawnError::Malformed)?);
-        let stored = BASE64.decode_to_vec(stored).map_err(|_| WithdrawnError::Malformed)?;
-        let envelope = Envelope::checked(&stored)?;
-        if let KeyReference::Kms { name, .. } = envelope.key() {
-            return Err(WithdrawnError::Kms(name.clone()));
-        }
-        let key = self.0.iter().find(|key| key.reference() == envelope.key());
-        let plain = key.ok_or_else(|| KeyError::Missing { key: envelope.key().version() })?.decrypt(&stored)?;
-        Ok(describe(EntryFacts { index, arrived, record_count: envelope.record_count() }, &plain))
+        let stored = Bytes::from(BASE64.decode_to_vec(stored).map_err(|_| WithdrawnError::Malformed)?);
+        let record_count = Envelope::checked(&stored)?.record_count();
+        // The keyring uses the stream only to report failures, which the caller receives here.
+        let plain = self.0.decrypt(StreamId(0), stored).await?;
+        Ok(describe(EntryFacts { index, arrived, record_count }, &plain))
     }
 }
 
@@ -84,11 +85,6 @@ pub(super) fn describe(EntryFacts { index, arrived, record_count }: EntryFacts, 
         return vec![object];
     };
     batch.refs().enumerate().map(|(place, record)| described(index, place, arrived, record)).collect()
-}
-
-/// Whether an object has the stored bytes of a batch instead of a record.
-pub fn is_stored_batch(object: &Value) -> bool {
-    object.get(STORED_BATCH).is_some()
 }
 
 fn described(index: u64, place: usize, arrived: UnixMillis, record: RecordRef<'_>) -> Value {

@@ -126,7 +126,7 @@ pub(crate) async fn run(command: EncryptionCommand) -> anyhow::Result<()> {
         EncryptionCommand::UseKey(args) => use_key(args).await,
         EncryptionCommand::RemoveKey(args) => remove_key(args).await,
         EncryptionCommand::Fingerprints(args) => fingerprints::run(args),
-        EncryptionCommand::DecryptWithdrawn(args) => withdrawn::decrypt(args),
+        EncryptionCommand::DecryptWithdrawn(args) => withdrawn::decrypt(args).await,
     }
 }
 

@@ -3,13 +3,11 @@
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::output::{json_line, print_text};
-use thalweg_server::{
-    StoppedNode, StoredLog, StoredReplica, StoredShard, WithdrawnReader, extract_records, is_stored_batch,
-};
+use thalweg_server::{Config, StoppedNode, StoredLog, StoredReplica, StoredShard, WithdrawnReader, extract_records};
 use thalweg_types::{Clock, GroupId, SequenceNumber, SystemClock, UnixMillis};
 
 use crate::cli::{Format, OutputArgs};
@@ -40,6 +38,10 @@ pub(crate) struct ExtractArgs {
     /// The node's sealing key file, if it has one; without it, streams and shards have no names
     #[arg(long, value_name = "FILE", env = "THALWEG_SEALING_KEY_FILE")]
     sealing_key_file: Option<PathBuf>,
+    /// The node's configuration file, if the records are encrypted with a key from AWS KMS; the `outgoing_*` settings in
+    /// this file and in the environment determine how KMS is reached
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -83,7 +85,7 @@ async fn list(node: &StoppedNode, format: Format) -> anyhow::Result<()> {
 
 /// Helps to recognise the stream of a replica that the catalog does not know.
 async fn first_key(replica: &StoredReplica) -> Option<String> {
-    let first = extract_records(&replica.log, ControlFlow::Break).await.ok()?.break_value()?;
+    let first = extract_records(&replica.log, async |object| ControlFlow::Break(object)).await.ok()?.break_value()?;
     first["partition_key"].as_str().map(str::to_owned)
 }
 
@@ -99,19 +101,16 @@ async fn print_records(node: &StoppedNode, group: GroupId, args: &ExtractArgs) -
     if let first @ 2.. = log.indexes().start {
         tell(&format!("the records before log entry {first} have expired, were compacted, or are in tiered storage"));
     }
-    let keys = args.encryption_key_file.as_deref().map(|path| {
-        WithdrawnReader::with_key_file(path).with_context(|| format!("cannot use the key file {}", path.display()))
-    });
-    let keys = keys.transpose()?;
+    let keys = keys(node, args)?;
     let (mut printed, mut skipped) = (0, 0);
-    let print = |object: Value| {
+    let print = async |object: Value| {
         let count = object["record_count"].as_u64().unwrap_or(1);
         if args.after.is_some_and(|after| object["index"].as_u64() <= Some(after.raft_index())) {
             skipped += count;
             return ControlFlow::Continue(());
         }
         printed += count;
-        print_batch(object, keys.as_ref(), shard).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        print_batch(object, &keys, shard).await.map_or_else(ControlFlow::Break, ControlFlow::Continue)
     };
     let stopped = extract_records(&log, print).await.with_context(|| format!("cannot read group {}", group.0))?;
     stopped.break_value().map_or(Ok(()), Err)?;
@@ -130,7 +129,7 @@ async fn check_after(after: SequenceNumber, log: &StoredLog, shard: Option<&Stor
             let arrived_secs = object["arrived_ms"].as_u64().map(|ms| UnixMillis(ms).secs());
             (object["index"].as_u64(), arrived_secs) == (Some(after.raft_index()), Some(after.record_secs()))
         };
-        let find = |object| if is_meant(&object) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+        let find = async |object| if is_meant(&object) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         is_record = extract_records(log, find).await?.is_break();
     }
     if is_record {
@@ -141,15 +140,27 @@ async fn check_after(after: SequenceNumber, log: &StoredLog, shard: Option<&Stor
     Err(Failure::usage(text).into())
 }
 
-/// Prints one record, or the records of an encrypted batch.
-fn print_batch(object: Value, keys: Option<&WithdrawnReader>, shard: Option<&StoredShard>) -> anyhow::Result<()> {
-    let records = match keys {
-        _ if !is_stored_batch(&object) => vec![object],
-        Some(keys) => keys.decrypt_object(object)?,
-        None => {
-            return Err(anyhow!("the records are encrypted: specify the nodes' key file with --encryption-key-file"));
-        }
+fn keys(node: &StoppedNode, args: &ExtractArgs) -> anyhow::Result<WithdrawnReader> {
+    let keys = match &args.encryption_key_file {
+        Some(path) => WithdrawnReader::with_key_file(path)
+            .with_context(|| format!("cannot use the key file {}", path.display()))?,
+        None => WithdrawnReader::default(),
     };
+    if node.has_kms_keys() {
+        let required = [("node_id", node.id().to_string()), ("data_dir", args.data_dir.display().to_string())];
+        let config = Config::load(args.config.as_deref(), &required);
+        let config = config.map_err(|error| Failure::usage(error.to_string()))?;
+        keys.set_service(node.kms_keys(&config)?);
+    }
+    Ok(keys)
+}
+
+/// Prints one record, or the records of an encrypted batch.
+async fn print_batch(object: Value, keys: &WithdrawnReader, shard: Option<&StoredShard>) -> anyhow::Result<()> {
+    let records = keys.decrypt_object(object).await.context(
+        "cannot decrypt the records: specify the nodes' key file with --encryption-key-file, or for a key from AWS KMS, \
+         the node's --config and --sealing-key-file",
+    )?;
     for mut record in records {
         if let Some(number) = shard.and_then(|shard| sequence_number(shard, &record)) {
             record["sequence_number"] = number.to_string().into();

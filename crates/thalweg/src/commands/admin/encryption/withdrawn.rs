@@ -21,12 +21,12 @@ pub(crate) struct DecryptArgs {
     encryption_key_file: PathBuf,
 }
 
-pub(super) fn decrypt(DecryptArgs { file, encryption_key_file }: DecryptArgs) -> anyhow::Result<()> {
+pub(super) async fn decrypt(DecryptArgs { file, encryption_key_file }: DecryptArgs) -> anyhow::Result<()> {
     let reader = WithdrawnReader::with_key_file(&encryption_key_file)
         .with_context(|| format!("cannot use the key file {}", encryption_key_file.display()))?;
     let content = text_file::read_up_to(&file, FILE_MIB_MAX)?;
     for (number, line) in thalweg_input::text::entries(&content) {
-        for object in reader.decrypt(line).with_context(|| format!("line {number} of {}", file.display()))? {
+        for object in reader.decrypt(line).await.with_context(|| format!("line {number} of {}", file.display()))? {
             print_text(&json_line(&object))?;
         }
     }
