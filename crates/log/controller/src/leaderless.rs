@@ -119,7 +119,10 @@ async fn find_out(node: &Node, leaderless: &watch::Sender<Option<Arc<Leaderless>
         None => recovery::newest(node).await.catalog,
     };
     let facts = facts(node, &catalog).await;
-    let is_heard = |(node, heard): (&NodeId, &Heard)| matches!(heard, Heard::Node(_)).then_some(*node);
+    let is_heard = |(node, heard): (&NodeId, &Heard)| {
+        let is_itself = |disk: &Disk| disk.node() == *node && disk.survey.cluster_id == facts.cluster_id;
+        matches!(heard, Heard::Node(disk) if is_itself(disk)).then_some(*node)
+    };
     let answering: BTreeSet<NodeId> = facts.heard.iter().filter_map(is_heard).chain([node.id()]).collect();
     let noticed_by = leaderless.borrow().as_ref().map_or_else(|| answering.clone(), |first| first.noticed_by.clone());
     Leaderless { diagnosis: diagnose(&facts), answering, noticed_by, catalog }
@@ -137,7 +140,11 @@ async fn facts(node: &Node, catalog: &Catalog) -> Facts {
         let identity = node.keeper.get();
         voters = identity.members().map(|member| (member.node, member.peer_address.clone())).collect();
     }
-    let others = voters.iter().filter(|(voter, _)| **voter != node.id());
+    // The other voters call this node at its stored address, so it checks that address too if it has another one.
+    if let Some((address, known)) = voters.get_mut(&node.id()).zip(catalog.node(node.id())) {
+        address.clone_from(&known.peer_address);
+    }
+    let others = voters.iter().filter(|(voter, address)| **voter != node.id() || **address != own.address);
     let heard = join_all(others.map(async |(voter, address)| (*voter, ask(&node.dialer, address).await))).await;
     Facts { own, cluster_id: node.keeper.cluster_id(), heard: heard.into_iter().collect(), voters }
 }

@@ -390,7 +390,7 @@ fn refused(why: NotAuthorized) -> WireError {
 
 /// The call that continues a cluster after the loss of most nodes.
 const RECOVERY: &str = "/thalweg.v1.ClusterService/RecoverCluster";
-const UNDECIDED: &str = "this node has not loaded its cluster's access keys yet; try again";
+const UNDECIDED: &str = "this node has not received its cluster's catalog yet; try again, or see `thalweg admin nodes`";
 
 /// Whether a node of the cluster may have a version whose Kinesis front calls without credentials.
 fn has_nodes_without_credentials(catalog: &Catalog) -> bool {

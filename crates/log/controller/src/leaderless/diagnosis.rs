@@ -18,7 +18,7 @@ pub(crate) struct Facts {
     pub(crate) own: Disk,
     /// The cluster of this node.
     pub(crate) cluster_id: String,
-    /// What was heard at the address of each other voter.
+    /// What was heard at the address of each other voter, and at this node's if it advertises another one.
     pub(crate) heard: BTreeMap<NodeId, Heard>,
 }
 
@@ -76,7 +76,17 @@ pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
     let mut texts = Vec::new();
     let mut fenced: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
     for (voter, address) in &facts.voters {
+        let is_elsewhere = |heard: &Heard| !matches!(heard, Heard::Node(disk) if disk.node() == *voter);
         let disk = match facts.heard.get(voter) {
+            Some(heard) if *voter == facts.own.node() && is_elsewhere(heard) => {
+                obstacles.insert(*voter, Obstacle::Foreign);
+                texts.push(format!(
+                    "this node runs at {}, but the other voters call it at {address}, and only a leader can accept a new \
+                     address: start it at {address}, after you have stopped any other node there",
+                    facts.own.address
+                ));
+                continue;
+            }
             _ if *voter == facts.own.node() => &facts.own,
             Some(Heard::Node(disk)) => disk,
             Some(Heard::WrongCertificate(why)) => {
@@ -260,6 +270,17 @@ mod tests {
         assert!(told.contains("fenced: 2, 3 cannot vote, because acknowledged entries are missing"), "{told}");
         let own = Facts { own: disk(1, SurveyFence::InDoubt), ..heard(sound(2), sound(3)) };
         assert_eq!(diagnose(&own).obstacles, BTreeMap::from([(NodeId(1), Obstacle::Fenced)]), "this node counts, too");
+    }
+
+    #[test]
+    fn a_voter_at_a_new_address_promises_no_election() {
+        let mut facts = heard(sound(2), Heard::Nothing("connection refused".to_owned()));
+        facts.own.address = "new:4568".to_owned();
+        facts.heard.insert(NodeId(1), sound(4));
+        let told = diagnose(&facts).texts.join("\n");
+        assert!(told.contains("start it at node1:4568") && !told.contains("elected soon"), "{told}");
+        facts.heard.insert(NodeId(1), sound(1));
+        assert!(diagnose(&facts).texts.join("\n").contains("elected soon"), "both names lead to this node");
     }
 
     #[test]

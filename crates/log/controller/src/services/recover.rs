@@ -57,8 +57,8 @@ pub(super) async fn recover(
     let left_out: BTreeSet<NodeId> = request.left_out.iter().copied().map(NodeId).collect();
     let disks = discovery::survey_all(node, &cluster_id, &left_out).await?;
     // Without this check, the nodes of an earlier version would seem to have no catalog.
-    survey::survivors(disks.iter().filter(|disk| !left_out.contains(&disk.node())).map(|disk| &disk.survey))
-        .map_err(refusal)?;
+    let mut included = disks.iter().filter(|disk| !left_out.contains(&disk.node()));
+    included.try_for_each(|disk| survey::check_version(&disk.survey)).map_err(refusal)?;
     let plan = plan(&disks, &left_out).ok_or_else(|| refused(NO_CATALOG))?;
     let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
     let is_confirmed = !confirmed.is_empty();

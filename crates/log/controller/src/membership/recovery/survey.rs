@@ -109,17 +109,24 @@ async fn leads_with_majority(replica: &ControllerReplica) -> bool {
     matches!(timeout(CONFIRM_TIMEOUT, group.read_barrier()).await, Ok(Ok(_)))
 }
 
-/// What these nodes have together. An earlier version would delete the replicas that the recovery sets aside.
+/// Refuses a node of an earlier version, which would delete the replicas that the recovery sets aside.
+pub(crate) fn check_version(survey: &SurveyResponse) -> Result<(), Refused> {
+    if FeatureLevel::reported(survey.feature_level) >= FeatureLevel::RECOVERY {
+        return Ok(());
+    }
+    Err(Refused(format!(
+        "node {} or the node that received the command runs an earlier version: restart all surviving nodes with this \
+         version, and run the command again",
+        survey.node_id
+    )))
+}
+
+/// What these nodes have together.
 pub(crate) fn survivors<'s>(surveys: impl IntoIterator<Item = &'s SurveyResponse>) -> Result<Survivors, Refused> {
     let (mut survivors, mut logs) = (Survivors::default(), Vec::new());
     for survey in surveys {
+        check_version(survey)?;
         let node = NodeId(survey.node_id);
-        if FeatureLevel::reported(survey.feature_level) < FeatureLevel::RECOVERY {
-            return Err(Refused(format!(
-                "node {node} or the node that received the command runs an earlier version: restart all surviving \
-                 nodes with this version, and run the command again"
-            )));
-        }
         survivors.nodes.insert(node);
         survivors.term_max = survivors.term_max.max(survey.term_max);
         logs.extend(survey.logs.iter().filter(|end| end.group != GroupId::CONTROLLER.0).map(|end| (node, end)));
