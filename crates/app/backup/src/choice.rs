@@ -36,7 +36,7 @@ impl Listed {
         let wants_all = streams.is_empty() && whole.iter().any(|backup| backup.all_streams);
         let backups = whole.iter().filter(|backup| backup.all_streams || !wants_all);
         let backups = backups.filter(|backup| streams.len() < 2 || has_stream(backup)).cloned().collect();
-        let newest = Listed { backups, unreadable: self.unreadable }.newest(streams.first())?;
+        let newest = Listed { backups, ..self }.newest(streams.first())?;
 
         let records = |backup: &Backup| -> u64 {
             let wanted = backup.streams.iter().filter(|found| streams.is_empty() || streams.contains(&found.name));

@@ -282,6 +282,16 @@ pub struct Listed {
     pub backups: Vec<Backup>,
     /// Backup objects that are damaged or from a later version, with their ids.
     pub unreadable: Vec<(String, ManifestError)>,
+    /// When each backup was written, by the storage's clock.
+    pub(crate) written: BTreeMap<String, UnixMillis>,
+}
+
+impl Listed {
+    /// Whether the cluster's next backup was made after a recovery or a rollback, and may lack records that this one has.
+    pub fn is_last_before_loss(&self, backup: &Backup) -> bool {
+        let mut later = self.backups.iter().skip_while(|other| other.id != backup.id).skip(1);
+        later.find(|next| next.cluster == backup.cluster).is_some_and(|next| next.set_back_ms != backup.set_back_ms)
+    }
 }
 
 impl Backup {
@@ -372,8 +382,9 @@ pub async fn list(store: &Store) -> Result<Listed, BackupError> {
     let mut listed = Listed::default();
     let found = store.list(&layout::backups_folder()).await?;
     // People and tools leave other files here.
-    let ids = found.iter().filter_map(|found| layout::backup_id(&found.name));
-    let reads: Vec<_> = ids.map(|id| async move { (id, read_backup(store, id).await) }).collect();
+    let written = BTreeMap::from_iter(found.iter().filter_map(|it| Some((layout::backup_id(&it.name)?, it.written))));
+    listed.written = written.iter().map(|(id, at)| ((*id).to_owned(), *at)).collect();
+    let reads: Vec<_> = written.into_keys().map(|id| async move { (id, read_backup(store, id).await) }).collect();
     let mut reads = futures::stream::iter(reads).buffered(READS_MAX);
     while let Some((id, read)) = reads.next().await {
         match read {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::StreamName;
 
+use crate::BackupError;
 use crate::location::Store;
-use crate::manifest::{self, Backup};
+use crate::manifest::{self, Backup, Listed};
 use crate::verify::shows_damage;
-use crate::{BackupError, layout};
 
 /// The outcome of [`prunable`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,9 +22,7 @@ pub struct Prunable {
 
 /// Those of the [`superseded`] backups at a location that can be deleted safely.
 pub async fn prunable(store: &Store, keep: usize, of: Option<&Backup>) -> Result<Prunable, BackupError> {
-    let backups = manifest::list(store).await?.backups;
-    let found = store.list(&layout::backups_folder()).await?;
-    let written = BTreeMap::from_iter(found.iter().filter_map(|it| Some((layout::backup_id(&it.name)?, it.written))));
+    let Listed { backups, written, .. } = manifest::list(store).await?;
     // Earlier versions order a backup by their clock alone, so the storage's clock has to confirm that order.
     let is_confirmed = |newer: &Backup, older: &Backup| {
         older.order_ms.is_some() || written.get(newer.id.as_str()) >= written.get(older.id.as_str())

@@ -162,7 +162,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         tell(&format!("stream {stream} is not open, so it is not included in the backup"));
     }
     let backup = &created.backup;
-    warn_of_limits(backup);
+    warn_of_limits(backup, |_| true);
     let deleted = match args.keep_last.filter(|_| !backup.is_partial()) {
         Some(keep) => Some(delete::keep_newest(&store, backup, keep).await),
         None => None,
@@ -215,7 +215,7 @@ fn how_to_save_the_rest(error: &str, without_majority: bool) -> anyhow::Error {
 }
 
 /// Says what a backup lacks or may lack.
-fn warn_of_limits(backup: &Backup) {
+fn warn_of_limits(backup: &Backup, is_selected: impl Fn(&StreamName) -> bool) {
     let id = &backup.id;
     if backup.without_majority {
         tell(&format!(
@@ -223,7 +223,7 @@ fn warn_of_limits(backup: &Backup) {
              newest records may be missing; it contains no lease tables"
         ));
     }
-    for stream in &backup.streams {
+    for stream in backup.streams.iter().filter(|stream| is_selected(&stream.name)) {
         let name = &stream.name;
         let shards = Vec::from_iter(stream.missing_shards.iter().map(ToString::to_string)).join(", ");
         match &stream.stale {
@@ -247,7 +247,7 @@ fn warn_of_limits(backup: &Backup) {
             ));
         }
     }
-    for stream in &backup.missing_streams {
+    for stream in backup.missing_streams.iter().filter(|name| is_selected(name)) {
         tell(&format!("backup {id} lacks stream {stream}, which could not be read"));
     }
     match &backup.tables_stale {
@@ -345,10 +345,11 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
             (false, false) if backup.schedule_secs.is_some() => "scheduled",
             (false, false) => "complete",
         };
-        listing.push(
-            vec![backup.id.clone(), created, records, bytes, made.to_owned(), names.join(", ")],
-            described(backup),
-        );
+        let is_before_loss = listed.is_last_before_loss(backup);
+        let made = if is_before_loss { format!("{made}, last before a loss") } else { made.to_owned() };
+        let mut object = described(backup);
+        object["last_before_loss"] = is_before_loss.into();
+        listing.push(vec![backup.id.clone(), created, records, bytes, made, names.join(", ")], object);
     }
     listing.print(args.output.format())?;
     listed.unreadable.iter().for_each(|(_, error)| tell(&format!("not listed: {error}")));
@@ -358,7 +359,7 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
 async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     let store = args.place.open(&s3_access(args.storage.timeout)?).map_err(BackupError::from)?;
     let backup = manifest::find(&store, args.backup.as_deref()).await?;
-    warn_of_limits(&backup);
+    warn_of_limits(&backup, |_| true);
     let done = Progress::default();
     let verified = watched(None, "checking", &done, thalweg_backup::verify(&store, &backup, &done)).await?;
     let told = |damage: &Damage| json!({ "stream": damage.stream, "object": damage.object, "what": damage.what });

@@ -84,7 +84,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         None => newest(&client, &store, &only, args.name.as_ref()).await?,
     };
     let wanted = wanted(&backup, &begun, &only)?;
-    warn_of_limits(&backup);
+    warn_of_limits(&backup, |name| only.is_empty() || only.contains(name));
     let needed = keys::uses(wanted.iter().map(|(_, stream)| (&stream.name, &stream.encryption_keys)));
     check_before_restore(&client, &needed, &backup.resources, args.force).await?;
     let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref()).await?;
