@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import operator
 from collections.abc import Iterator
 from contextlib import suppress
@@ -16,6 +15,7 @@ from thalweg._proto.groups_pb2 import GroupStart
 from thalweg._proto.plain_pb2 import FollowEnd, FollowRequest, FollowResponse
 from thalweg._reading import Reading
 from thalweg._record import ReadRecord
+from thalweg._time_slice import TimeSlice
 
 _LAST_MAX = 100_000
 
@@ -92,6 +92,7 @@ class Reader:
     def __init__(self, reading: Reading) -> None:
         """Made by `read`."""
         self._reading = reading
+        self._time_slice = TimeSlice()
         #: The rest of the newest response.
         self._records: Iterator[ReadRecord] = iter(())
 
@@ -153,11 +154,11 @@ class Reader:
 
     async def __anext__(self) -> ReadRecord:
         """As `next`, for coroutines. If the task is cancelled, no record is lost."""
+        if self._time_slice.is_over():
+            await self._time_slice.renew()
         record = next(self._records, None)
         if record is not None:
             return record
-        # Other tasks get their turn, even if there is always another record.
-        await asyncio.sleep(0)
         self._reading.start()
         for found in await self._reading.waiting.wait_for_async(self._next_now):
             return found

@@ -29,6 +29,7 @@ from thalweg._queue.jobs import Jobs, reject
 from thalweg._queue.work import QueueOptions, QueueWork
 from thalweg._session import LaneName, Record, acknowledge, lane_name
 from thalweg._shards import ShardEvent, Shards
+from thalweg._time_slice import TimeSlice
 from thalweg._waiting import Waiting
 from thalweg._worker_settings import check_limits, check_queue, check_wait, unused_name
 
@@ -157,6 +158,7 @@ class Worker:
         self._on_shard = on_shard
         self._stop_on_sigterm = stop_on_sigterm
 
+        self._time_slice = TimeSlice()
         self._is_in_with = False
         self._forget_exit: Callable[[], None] = lambda: None
         self._reset()
@@ -267,7 +269,7 @@ class Worker:
 
     async def __anext__(self) -> Record:
         """As `next`, for coroutines."""
-        if (record := self._step()) is not None:
+        if not self._time_slice.is_over() and (record := self._step()) is not None:
             return record
         self._begin_reading()
         self._finish_last()
@@ -564,6 +566,8 @@ class Worker:
 
     async def _take_async(self, limit: int, *, reserve: bool = False) -> Sequence[Record]:
         """As `_take`. If the task is cancelled, no record is lost."""
+        if self._time_slice.is_over():
+            await self._time_slice.renew()
         if isinstance(source := self._source, QueueWork):
             return await source.take_async(limit)
         take = partial(self._take_now, source, limit, reserve)
