@@ -94,6 +94,10 @@ export class DuplexCall<Request, Response> {
     return this.#call?.writable === true && this.#breakReason === undefined;
   }
 
+  get hasUnsent(): boolean {
+    return (this.#call?.writableLength ?? 0) > 0;
+  }
+
   write(request: Request, { mayCompress = false } = {}): void {
     if (this.#call === undefined) this.#early.push(request);
     else this.#call.write(request, (mayCompress ? 0 : NO_COMPRESS) as unknown as BufferEncoding);

@@ -8,6 +8,7 @@ import { InvalidRequestError, UnavailableError } from "../errors.js";
 import { Forwarded } from "../forwarded.js";
 import { checkNames, checkOptions } from "../options.js";
 import type { Stats } from "../stats.js";
+import { TimeSlice } from "../time-slice.js";
 import { Admission } from "./admission.js";
 import { Outbox, type Written } from "./outbox.js";
 import { type NewRecord, toMessage } from "./record.js";
@@ -60,6 +61,7 @@ export class Producer implements AsyncDisposable {
   readonly #admission: Admission;
   /** For the end of the program. */
   readonly #busy = { flush: () => this.flush(), reportLoss: () => this.#reportLoss() };
+  readonly #timeSlice = new TimeSlice();
   readonly #stream: string;
   readonly #log: (message: string) => void;
   /** The calls of `ready` that wait. */
@@ -138,6 +140,7 @@ export class Producer implements AsyncDisposable {
 
   /** Resolves when there is room in the buffer, and the network can deliver one more record in time. */
   async ready(): Promise<void> {
+    if (this.#timeSlice.isOver()) await this.#timeSlice.renewed();
     while (!this.#hasRoom()) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }

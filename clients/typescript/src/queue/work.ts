@@ -77,6 +77,8 @@ export class QueueWork {
   #extendAt = 0;
   #receivingSince: number | undefined;
   #warnAt = 0;
+  /** The calls with receipts that have no answer yet. */
+  #unanswered = 0;
   #isStopping = false;
   #hasLeft = false;
 
@@ -96,6 +98,11 @@ export class QueueWork {
 
   get hasWaiting(): boolean {
     return this.#held.hasWaiting;
+  }
+
+  /** Whether an outcome or an extension is on its way. */
+  get isSending(): boolean {
+    return this.#unanswered > 0;
   }
 
   get bufferedBytes(): number {
@@ -353,7 +360,9 @@ export class QueueWork {
     request: Request,
     patienceMs: number,
   ): Promise<FailedReceipt[]> {
+    this.#unanswered += 1;
     const answer = await line.call(method, request, patienceMs);
+    this.#unanswered -= 1;
     if ("response" in answer) {
       if (!answer.response.failed.some(isUnknown)) line.attempts.worked();
       return answer.response.failed;

@@ -7,6 +7,7 @@ import type { GroupStart } from "../proto/thalweg/v1/groups.js";
 import type { FollowEnd } from "../proto/thalweg/v1/plain.js";
 import { delayOf, ReadRecord } from "../record.js";
 import type { Stats } from "../stats.js";
+import { TimeSlice } from "../time-slice.js";
 import { Reading } from "./reading.js";
 
 const LAST_MAX = 100_000;
@@ -150,13 +151,17 @@ export class Reader implements AsyncIterableIterator<ReadRecord, undefined>, Asy
   }
 
   async *#iterate(): AsyncGenerator<ReadRecord, undefined> {
+    const timeSlice = new TimeSlice();
     try {
       for (;;) {
         const response = await this.#reading.take();
         if (response === undefined) return undefined;
         // All are of the shard of the first position.
         const { shard } = response.positions[0]!;
-        for (const record of response.records) yield new ReadRecord(record, delayOf(record, response), shard);
+        for (const record of response.records) {
+          if (timeSlice.isOver()) await timeSlice.renewed();
+          yield new ReadRecord(record, delayOf(record, response), shard);
+        }
       }
     } finally {
       this.close();

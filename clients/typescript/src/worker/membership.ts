@@ -48,6 +48,11 @@ export class Membership {
     this.ended = this.#makeCalls();
   }
 
+  /** Whether acknowledgements or heartbeats have yet to reach the socket. */
+  get isSending(): boolean {
+    return this.#isFlushScheduled || (this.#call?.hasUnsent ?? false);
+  }
+
   /** Leaves only records in the lanes that come before one of their shard that a handler has seen. */
   stop(): void {
     this.#isStopping = true;

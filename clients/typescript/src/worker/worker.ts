@@ -17,6 +17,7 @@ import { HIDDEN_MAX_MS, RECEIVES_MAX, refuseForQueue, VISIBILITY_MIN_MS, within 
 import { TimeLimit } from "../queue/time-limit.js";
 import { type QueueOptions, QueueWork } from "../queue/work.js";
 import type { Stats } from "../stats.js";
+import { TimeSlice } from "../time-slice.js";
 import { handleInTrace } from "../tracing.js";
 import { refusingCallbacks } from "./callbacks.js";
 import type { ShardEvent } from "./event.js";
@@ -184,6 +185,10 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   #onLeft = (): void => undefined;
   /** Looks for records again. */
   #wake = (): void => undefined;
+  readonly #timeSlice = new TimeSlice(
+    () => this.#source?.isSending ?? false,
+    () => this.#wake(),
+  );
 
   /** Joins the group when the loop or the handler begins. */
   constructor(stream: string, group: string, options: WorkerOptions = {}) {
@@ -408,6 +413,10 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     try {
       const { shards } = this.#options;
       while (!this.#isStopping || this.#queue?.hasWaiting || (shards.hasEvents && !this.#hasEnded)) {
+        if (this.#timeSlice.isOver()) {
+          await this.#timeSlice.renewed();
+          continue;
+        }
         const notify = shards.takeEvent();
         if (notify !== undefined) {
           await notify();
@@ -518,7 +527,11 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     this.#handled = new Promise<void>((resolve) => {
       this.#wake = () => {
         const size = this.#queue?.timeLimitMs ? Math.min(most, timeLimit.batchLimit.records) : most;
+        let isYielding = false;
         while (!this.#hasEnded && running < concurrency) {
+          // The next slice calls this function again.
+          isYielding = this.#timeSlice.isOver();
+          if (isYielding) break;
           const notify = shards.takeEvent();
           if (notify !== undefined) {
             void notifyNext(notify);
@@ -531,7 +544,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         }
         this.#queue?.want((concurrency - running) * size);
         // No lane is taken then, so no record waits for another one.
-        if (this.#isStopping && running === 0 && this.#unstored === 0) resolve();
+        if (this.#isStopping && !isYielding && running === 0 && this.#unstored === 0) resolve();
       };
     });
     this.#wake();
