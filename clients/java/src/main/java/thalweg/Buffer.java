@@ -228,7 +228,7 @@ final class Buffer implements PutCall.Events {
                 if (batch.isPresent()) {
                     return batch;
                 }
-                long connectLeft = call.connectNanosLeft(now);
+                long connectLeft = call.connectNanosLeft();
                 if (outbox.isSilent(now) || connectLeft <= 0) {
                     outbox.stalled();
                     call.fail(Errors.create("TIMEOUT", "no answer from " + call.node() + " in time", true, ""));

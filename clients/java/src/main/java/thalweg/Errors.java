@@ -93,6 +93,14 @@ final class Errors {
         return create(error.reason(), error.getMessage(), perhapsApplied, error.requestId());
     }
 
+    /** The same error, which names a slow start of this JVM if that may have used up the timeout. */
+    static ThalwegException explained(ThalwegException error, Duration timeout) {
+        String explanation = error.reason().equals("TIMEOUT") ? Startup.OF_PROCESS.explanation(timeout) : "";
+        return explanation.isEmpty()
+                ? error
+                : create(error.reason(), error.getMessage() + explanation, error.perhapsApplied(), error.requestId());
+    }
+
     /** The error of a call that was not sent, because a call that it depends on has failed. */
     static ThalwegException unsent(String context, ThalwegException cause) {
         ThalwegException error = create(cause.reason(), context + ": " + cause.getMessage(), false, cause.requestId());

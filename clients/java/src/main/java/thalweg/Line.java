@@ -32,11 +32,23 @@ final class Line {
         this.nodes = cluster.shuffled();
     }
 
-    /** Makes one attempt. */
+    /** Makes one attempt, and repeats it if the {@link Startup} of this JVM has used up most of its time. */
     <Q, A> A call(MethodDescriptor<Q, A> method, Q request, Duration patience) {
-        A answer = NodeCalls.attempt(connect(), nodes.get(0), method, request, patience);
-        hasReached = true;
-        return answer;
+        while (true) {
+            ManagedChannel connected = connect();
+            Stopwatch waited = new Stopwatch();
+            long began = System.nanoTime();
+            try {
+                A answer = NodeCalls.attempt(connected, nodes.get(0), method, request, patience);
+                hasReached = true;
+                return answer;
+            } catch (ThalwegException error) {
+                boolean isLate = System.nanoTime() - began >= patience.toNanos();
+                if (!isLate || waited.hasPassed(patience.dividedBy(2))) {
+                    throw error;
+                }
+            }
+        }
     }
 
     /** Notes that a call has been of use. What fails later is a new failure. */

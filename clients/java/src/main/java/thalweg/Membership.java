@@ -135,7 +135,7 @@ final class Membership {
     private void makeCalls() throws InterruptedException {
         List<Endpoint> nodes = cluster.shuffled();
         Backoff backoff = new Backoff();
-        long began = System.nanoTime();
+        Stopwatch sinceStart = new Stopwatch();
         Optional<Long> refusedSince = Optional.empty();
         boolean hasReached = false;
         int unfit = 0;
@@ -169,7 +169,7 @@ final class Membership {
                 if (!Errors.mayBeOutdated(ended) || hasPassed(Errors.MISSING_GRACE, refusedSince.get())) {
                     throw ended;
                 }
-            } else if (!hasReached && hasPassed(connectTimeout, began)) {
+            } else if (!hasReached && sinceStart.hasPassed(connectTimeout)) {
                 throw Errors.unavailable(cluster, ended, connectTimeout, false);
             }
             // A refusal is either outdated, or thrown soon.

@@ -56,7 +56,7 @@ final class NodeCalls {
             Q request,
             Function<ThalwegException, Optional<A>> answerOf,
             boolean isIdempotent) {
-        long began = System.nanoTime();
+        Stopwatch waited = new Stopwatch();
         Backoff backoff = new Backoff();
         boolean isPerhapsApplied = false;
         Optional<Long> refusedSince = Optional.empty();
@@ -64,13 +64,13 @@ final class NodeCalls {
         Optional<ThalwegException> cause = Optional.empty();
         while (true) {
             Endpoint node = node();
-            Duration left = left(began);
+            Duration left = waited.left(timeout);
             try {
                 // A node that hangs leaves time for the next one, if there may be one.
                 return callNode(node, method, request, isIdempotent && nodes.size() > 1 ? left.dividedBy(2) : left);
             } catch (ThalwegException error) {
                 if (error.perhapsApplied() && !isIdempotent) {
-                    throw error;
+                    throw Errors.explained(error, timeout);
                 }
                 if (isPerhapsApplied) {
                     Optional<A> answer = answerOf.apply(error);
@@ -79,7 +79,7 @@ final class NodeCalls {
                     }
                 }
                 long pause = backoff.nextMillis(error.retryAfterMillis);
-                boolean isOver = left(began).toMillis() <= pause || Thread.currentThread().isInterrupted();
+                boolean isOver = waited.left(timeout).toMillis() <= pause || Thread.currentThread().isInterrupted();
                 if (!Errors.isTransient(error)) {
                     long now = System.nanoTime();
                     refusedSince = refusedSince.or(() -> Optional.of(now));
@@ -122,10 +122,6 @@ final class NodeCalls {
             Metadata trailers = Optional.ofNullable(error.getTrailers()).orElseGet(Metadata::new);
             throw Errors.fromStatus(error.getStatus(), trailers, node, "");
         }
-    }
-
-    private Duration left(long began) {
-        return timeout.minusNanos(System.nanoTime() - began);
     }
 
     private synchronized Endpoint node() {

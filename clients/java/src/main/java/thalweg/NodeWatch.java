@@ -29,7 +29,7 @@ import thalweg.proto.v1.WorkResponse;
  * watches bytes, because a message can take long on a slow network.
  */
 final class NodeWatch implements ClientInterceptor {
-    /** Silence is counted in ticks, so that a pause of this process is not held against the node. */
+    /** Silence is counted in ticks, so that a pause or a slow start of this process is not held against the node. */
     private static final int TICK_MILLIS = 200;
 
     private static final int PROBE_AFTER_MILLIS = 1000;
@@ -160,7 +160,8 @@ final class NodeWatch implements ClientInterceptor {
         private final AtomicInteger demand = new AtomicInteger();
 
         private volatile boolean hasHeartbeats;
-        private int silentMillis;
+        private long silentMillis;
+        private Stopwatch sinceTick = new Stopwatch();
 
         Call(ClientCall<Q, A> call, Context.CancellableContext context, Channel next, boolean probes) {
             super(call);
@@ -215,10 +216,12 @@ final class NodeWatch implements ClientInterceptor {
 
         private void tick() {
             boolean isDue = !isConnected || probes || (hasHeartbeats && demand.get() > 0);
-            silentMillis = (hasReceived.getAndSet(false) || !isDue ? 0 : silentMillis) + TICK_MILLIS;
-            if (silentMillis == PROBE_AFTER_MILLIS && probes && isConnected) {
+            long before = hasReceived.getAndSet(false) || !isDue ? 0 : silentMillis;
+            silentMillis = before + Math.min(sinceTick.elapsed().toMillis(), TICK_MILLIS);
+            sinceTick = new Stopwatch();
+            if (before < PROBE_AFTER_MILLIS && silentMillis >= PROBE_AFTER_MILLIS && probes && isConnected) {
                 probe(next);
-            } else if (silentMillis == SILENCE_MILLIS_MAX) {
+            } else if (before < SILENCE_MILLIS_MAX && silentMillis >= SILENCE_MILLIS_MAX) {
                 isSilent = true;
                 context.cancel(null);
             }

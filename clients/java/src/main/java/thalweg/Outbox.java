@@ -342,7 +342,9 @@ final class Outbox {
     /** The error of a record that has reached its deadline. */
     ThalwegException tooLate(Optional<ThalwegException> cause, boolean isPerhapsApplied) {
         String otherwise = hasAnswered ? "the program sends faster than the cluster can write" : "no node has answered";
-        String why = cause.map(Throwable::getMessage).orElse(otherwise) + (hasAnswered ? "" : Errors.CHECK_CLUSTER);
+        String slowStart = cause.isEmpty() ? Startup.OF_PROCESS.explanation(timeout) : "";
+        String remedy = slowStart.isEmpty() ? Errors.CHECK_CLUSTER : slowStart;
+        String why = cause.map(Throwable::getMessage).orElse(otherwise) + (hasAnswered ? "" : remedy);
         String form =
                 isPerhapsApplied
                         ? "the record was not confirmed within %s, and may have been written: %s"

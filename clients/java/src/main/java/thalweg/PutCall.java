@@ -20,7 +20,7 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     private volatile String requestId = "";
     private volatile ThalwegException error;
 
-    private final long began = System.nanoTime();
+    private final Stopwatch waited = new Stopwatch();
     private boolean wasReady;
 
     /** What happens to a call. Runs in the thread that reads from the connection, and must not block. */
@@ -56,8 +56,8 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     }
 
     /** The time that is left to connect; without a limit once that is done. */
-    long connectNanosLeft(long now) {
-        return wasReady ? Long.MAX_VALUE : began + Cluster.ACCEPT_TIMEOUT.toNanos() - now;
+    long connectNanosLeft() {
+        return wasReady ? Long.MAX_VALUE : waited.left(Cluster.ACCEPT_TIMEOUT).toNanos();
     }
 
     void send(PutRequest request) {

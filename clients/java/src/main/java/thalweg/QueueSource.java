@@ -53,8 +53,9 @@ final class QueueSource implements Source {
     /** When the present Receive began, in the nanoseconds of the system. */
     private Optional<Long> receivingSince = Optional.empty();
 
-    /** When the worker began, and when the log may say again that the queue is full. */
-    private long began;
+    private Stopwatch sinceStart;
+
+    /** When the log may say again that the queue is full. */
 
     private long warnAt;
     private boolean isPaused;
@@ -77,8 +78,8 @@ final class QueueSource implements Source {
 
     @Override
     public void start() {
-        began = System.nanoTime();
-        warnAt = began;
+        sinceStart = new Stopwatch();
+        warnAt = System.nanoTime();
         startThread("thalweg-receives", this::receiveAll);
         startThread("thalweg-settles", new ReceiptCalls(creation.getQueue(), state, settling)::settleAll);
         startThread("thalweg-extends", new ReceiptCalls(creation.getQueue(), state, extending)::extendAll);
@@ -261,7 +262,7 @@ final class QueueSource implements Source {
             throw error;
         }
         boolean mayPass = Errors.isTransient(error) || error.isOfTls;
-        if (mayPass && !receiving.hasReached && connectTimeout.minusNanos(System.nanoTime() - began).isNegative()) {
+        if (mayPass && !receiving.hasReached && sinceStart.hasPassed(connectTimeout)) {
             throw Errors.unavailable(cluster, error, connectTimeout, false);
         }
         // A refusal is either outdated, or thrown soon.

@@ -57,7 +57,12 @@ final class ReadCall extends ClientCall.Listener<FollowResponse> {
 
     /** What the node sends next; empty if it is silent for that long. */
     Optional<Event> poll(Duration patience) throws InterruptedException {
-        return Optional.ofNullable(events.poll(patience.toNanos(), TimeUnit.NANOSECONDS)).map(this::requestNext);
+        Stopwatch waited = new Stopwatch();
+        Event event;
+        do {
+            event = events.poll(waited.left(patience).toNanos(), TimeUnit.NANOSECONDS);
+        } while (event == null && !waited.hasPassed(patience));
+        return Optional.ofNullable(event).map(this::requestNext);
     }
 
     /** What the node sends next, however long that takes. */

@@ -55,8 +55,8 @@ final class Reading implements Iterator<StreamRecord> {
     private Iterator<StreamRecord> page = Collections.emptyIterator();
     private boolean hasEnded;
 
-    /** Since when an answer is due that goes on. The time in which the program handles records does not count. */
-    private long waitingSince = System.nanoTime();
+    /** How long an answer has been due that goes on. The time in which the program handles records does not count. */
+    private Stopwatch waited = new Stopwatch();
 
     private final Backoff backoff = new Backoff();
     private Optional<Long> refusedSince = Optional.empty();
@@ -80,7 +80,7 @@ final class Reading implements Iterator<StreamRecord> {
     public boolean hasNext() {
         try {
             if (!page.hasNext()) {
-                waitingSince = System.nanoTime();
+                waited = new Stopwatch();
             }
             while (!page.hasNext() && !hasEnded && !isClosed()) {
                 receive();
@@ -146,7 +146,7 @@ final class Reading implements Iterator<StreamRecord> {
     }
 
     private Duration left() {
-        return timeout.minusNanos(System.nanoTime() - waitingSince);
+        return waited.left(timeout);
     }
 
     /** Waits for the next event of a call. */
@@ -229,7 +229,7 @@ final class Reading implements Iterator<StreamRecord> {
         }
         if (advances) {
             hasAdvanced = true;
-            waitingSince = System.nanoTime();
+            waited = new Stopwatch();
         }
         page = records(response);
         return Optional.empty();

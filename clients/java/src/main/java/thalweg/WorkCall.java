@@ -39,9 +39,12 @@ final class WorkCall extends ClientCall.Listener<WorkResponse> {
     ThalwegException run(Join join) throws InterruptedException {
         try {
             start(join);
-            if (!answered.await(Cluster.ACCEPT_TIMEOUT.toMillis(), TimeUnit.MILLISECONDS)) {
-                cancel();
-                return Errors.local("TIMEOUT", "no answer from " + node + " in time");
+            Stopwatch waited = new Stopwatch();
+            while (!answered.await(waited.left(Cluster.ACCEPT_TIMEOUT).toNanos(), TimeUnit.NANOSECONDS)) {
+                if (waited.hasPassed(Cluster.ACCEPT_TIMEOUT)) {
+                    cancel();
+                    return Errors.local("TIMEOUT", "no answer from " + node + " in time");
+                }
             }
             Session.Outgoing outgoing;
             do {
