@@ -1,7 +1,10 @@
 package thalweg
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 )
 
@@ -94,7 +97,35 @@ func (c *Control) attach(apply func()) error {
 		return invalid("`Control` belongs to another running worker: give each worker its own")
 	}
 	c.apply = apply
+	c.update(func(*Stats) { c.fatal = "" })
 	return nil
+}
+
+// died notes why the worker stops although it was not asked to. The first cause stays until the next worker starts.
+func (c *Control) died(cause error) {
+	if c != nil {
+		// Unlike a call of Error, this survives a nil pointer.
+		problem := fmt.Sprint("the worker has stopped: ", cause)
+		c.update(func(*Stats) { c.fatal = cmp.Or(c.fatal, problem) })
+	}
+}
+
+// An iterator does not learn whether `break` or an error has ended the loop.
+var errLoopLeft = errors.New("the program has left its loop")
+
+// watchLoop returns a yield function that notes why the loop ends, unless its context is done.
+func (c *Control) watchLoop(ctx context.Context, yield func(*Record, error) bool) func(*Record, error) bool {
+	return func(record *Record, err error) (continues bool) {
+		if err != nil {
+			c.died(err)
+		}
+		defer func() {
+			if !continues && ctx.Err() == nil {
+				c.died(errLoopLeft)
+			}
+		}()
+		return yield(record, err)
+	}
 }
 
 func (c *Control) detach() {

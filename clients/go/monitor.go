@@ -19,8 +19,8 @@ const carriesFor = 10 * time.Second
 type Stats struct {
 	// Node is the address of the node in use; empty while there is no connection.
 	Node string
-	// Problem is why records are waiting, such as a lost connection, a quota or a shard without a quorum; empty if all is
-	// well.
+	// Problem is why records are waiting, such as a lost connection, a quota or a shard without a quorum, or the error
+	// that has stopped a worker. It is empty if all is well.
 	Problem string
 	// Retries counts the attempts to call a node that have failed.
 	Retries int64
@@ -36,6 +36,8 @@ type Stats struct {
 type Monitor struct {
 	mu    sync.Mutex
 	stats Stats
+	// Why the worker has stopped although it was not asked to.
+	fatal string
 	// The problem in the last heartbeat of this call, and the last problem of any call.
 	reported, lastReported string
 	lastReportedAt         time.Time
@@ -49,7 +51,7 @@ func (m *Monitor) Stats() Stats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	stats := m.stats
-	stats.Problem = cmp.Or(stats.Problem, m.reported)
+	stats.Problem = cmp.Or(m.fatal, stats.Problem, m.reported)
 	if stats.Node != "" && stats.Records == m.carriedRecords && time.Now().Before(m.carriedUntil) {
 		stats.Problem = cmp.Or(stats.Problem, m.lastReported)
 	}

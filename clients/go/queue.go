@@ -114,6 +114,7 @@ func (w Worker) loopQueue(ctx context.Context, yield func(*Record, error) bool) 
 	}
 	defer work.leave()
 	defer noteSlowStop(ctx, work.log)()
+	yield = w.Control.watchLoop(ctx, yield)
 	for {
 		records, err := work.take(ctx, 1)
 		if err != nil {

@@ -140,6 +140,7 @@ func (w Worker) Records(ctx context.Context) iter.Seq2[*Record, error] {
 			return
 		}
 		defer leave()
+		yield = w.Control.watchLoop(ctx, yield)
 		one := make([]*Record, 0, 1)
 		for {
 			lane, records, err := inbox.take(ctx, 1, one)
@@ -174,6 +175,7 @@ func (w Worker) run(ctx context.Context, most int, handle func(context.Context, 
 	var unstored error
 	acks := &acknowledger{isManual: w.ManualAck, fail: func(_ []*Record, err error) {
 		once.Do(func() { unstored = err })
+		w.Control.died(err)
 		inbox.fail()
 	}}
 	err = w.concurrently(inbox.fail, func() error { return handleAll(ctx, inbox, most, acks, handle) })
@@ -218,6 +220,7 @@ func (w Worker) concurrently(end func(), handleAll func() error) error {
 				}
 				if err != nil {
 					once.Do(func() { first = err })
+					w.Control.died(err)
 				}
 			}()
 			err = handleAll()

@@ -19,6 +19,7 @@ export class Monitor {
   readonly #log: (message: string) => void;
   #connection: Connection | undefined;
   #failure: string | undefined;
+  #fatal: string | undefined;
   #reported: string | undefined;
   #retries = 0;
   #lagMs = 0;
@@ -68,6 +69,11 @@ export class Monitor {
     this.#retries += 1;
   }
 
+  /** Notes why a worker has stopped although it was not asked to. The first cause stays. */
+  died(cause: string): void {
+    this.#fatal ??= `the worker has stopped: ${cause}`;
+  }
+
   /** What to append to the message of a timeout. */
   get explanation(): string {
     return performance.now() < this.#explainsUntil ? this.#explanation : "";
@@ -84,7 +90,7 @@ export class Monitor {
     const isCarried = this.#connection !== undefined && this.records === records && performance.now() < until;
     return {
       node: this.#connection?.peer,
-      problem: this.#failure ?? this.#reported ?? (isCarried ? problem : undefined),
+      problem: this.#fatal ?? this.#failure ?? this.#reported ?? (isCarried ? problem : undefined),
       retries: this.#retries,
       records: this.records,
       failures: this.failures,

@@ -2,7 +2,10 @@
 export interface Stats {
   /** The address of the node in use, while a call is open. */
   node: string | undefined;
-  /** Why records are waiting, such as a lost connection, a quota or a shard without a quorum. */
+  /**
+   * Why records are waiting, such as a lost connection, a quota or a shard without a quorum, or the error that has stopped
+   * a worker.
+   */
   problem: string | undefined;
   /** The attempts to call a node that have failed so far. */
   retries: number;

@@ -23,7 +23,8 @@ class Stats:
 
     #: The address of the node in use; `None` while there is no connection.
     node: str | None = None
-    #: Why records are waiting, such as a lost connection, a quota or a shard without a quorum; `None` if all is well.
+    #: Why records are waiting, such as a lost connection, a quota or a shard without a quorum, or the error that
+    #: has stopped a worker. `None` if all is well.
     problem: str | None = None
     #: The attempts to call a node that have failed so far.
     retries: int = 0
@@ -48,6 +49,7 @@ class Monitor:
         self.failures = 0
         self._retries = 0
         self._failure: str | None = None
+        self._fatal: str | None = None
         self._heartbeat = Heartbeat()
         self._explanation = ""
         self._explains_until = 0.0
@@ -71,6 +73,10 @@ class Monitor:
             self._carried_records = self.records
             self._carried_until = time.monotonic() + _CARRIES_SECONDS
         self._heartbeat = Heartbeat(lag_ms=self._heartbeat.lag_ms)
+
+    def died(self, cause: str) -> None:
+        """Notes why a worker has stopped although it was not asked to. The first cause stays."""
+        self._fatal = self._fatal or f"the worker has stopped: {cause}"
 
     def closed(self) -> None:
         """Notes that the last call has ended."""
@@ -101,7 +107,7 @@ class Monitor:
         is_carried = self.node and self.records == self._carried_records and time.monotonic() < self._carried_until
         return Stats(
             node=self.node,
-            problem=self._failure or self._heartbeat.problem or (self._carried if is_carried else None),
+            problem=self._fatal or self._failure or self._heartbeat.problem or (self._carried if is_carried else None),
             retries=self._retries,
             records=self.records,
             failures=self.failures,

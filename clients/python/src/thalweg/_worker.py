@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
+from traceback import format_exception_only
 from types import TracebackType
 from typing import Literal
 
@@ -239,7 +240,8 @@ class Worker:
         self._finish_last()
         try:
             records = self._take(1)
-        except Exception:
+        except Exception as error:
+            self._note_death(error)
             # Gives SIGTERM back to the program.
             self.close()
             raise
@@ -275,7 +277,8 @@ class Worker:
         self._finish_last()
         try:
             records = await self._take_async(1)
-        except Exception:
+        except Exception as error:
+            self._note_death(error)
             await self._close_async()
             raise
         if not records:
@@ -327,6 +330,9 @@ class Worker:
                 handle_all()
             else:
                 self._run_in_threads(handle_all, threads)
+        except Exception as error:
+            self._note_death(error)
+            raise
         finally:
             jobs.close()
             awaiter.close()
@@ -388,7 +394,9 @@ class Worker:
             await self._close_async()
         for failure in failures:
             if failure is not None:
-                raise HandlerCancelledError if isinstance(failure, asyncio.CancelledError) else failure
+                error = HandlerCancelledError() if isinstance(failure, asyncio.CancelledError) else failure
+                self._note_death(error)
+                raise error
         self._raise_write_failure()
 
     def pause(self, *shards: int) -> None:
@@ -529,6 +537,7 @@ class Worker:
                 reject(records, failure)
             else:
                 self._write_failure = self._write_failure or failure
+                self._note_death(failure)
                 self._end()
             if self._is_stopping:
                 self._waiting.wake_all()
@@ -538,8 +547,17 @@ class Worker:
         if failure is not None:
             raise failure
 
+    def _note_death(self, error: BaseException) -> None:
+        """Shows the error that stops the worker in `stats`, unless it is a request to stop."""
+        if not isinstance(error, (asyncio.CancelledError, KeyboardInterrupt)):
+            self._source.monitor.died("".join(format_exception_only(error)).strip())
+
     def _fail_last(self, error: BaseException | None) -> None:
-        """Tells a queue why the loop has not finished its record."""
+        """Tells `stats` and a queue why the loop has not finished its record."""
+        if error is not None:
+            self._note_death(error)
+        elif self._last is not None and not self._is_stopping:
+            self._source.monitor.died("the program has left its loop")
         if self._queue is not None and self._last is not None and isinstance(error, Exception):
             self._last.retry(error)
 
@@ -584,7 +602,8 @@ class Worker:
         self._handling_threads.add(threading.get_ident())
         try:
             yield self._on_shard
-        except BaseException:
+        except BaseException as error:
+            self._note_death(error)
             self._end()
             raise
         finally:
@@ -627,6 +646,7 @@ class Worker:
             if self._queue is None and not isinstance(error, Exception):
                 # Such an exception may end the program without a word.
                 _log.warning("%s stopped the worker: %r will be redelivered", type(error).__name__, records[0])
+            self._note_death(error)
             # Before the lane is free: its next record must not be handled before these.
             self._end()
             raise

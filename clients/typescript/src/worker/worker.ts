@@ -247,6 +247,8 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     return {
       next: () => records.next(),
       return: () => {
+        // An iterator does not learn whether `break` or an error has ended the loop.
+        if (!this.#isStopping) this.#options.monitor.died("the program has left its loop");
         // Otherwise, a `next` that waits for a record would delay the end.
         this.stop();
         return records.return(undefined);
@@ -402,7 +404,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         });
       }
       this.#source.ended.catch((error: unknown) => {
-        this.#failure ??= { error };
+        this.#noteFailure(error);
         this.stop();
       });
     }
@@ -434,15 +436,24 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       }
       if (this.#failure !== undefined) throw this.#failure.error;
       return undefined;
+    } catch (error) {
+      this.#noteFailure(error);
+      throw error;
     } finally {
       await this.close();
     }
   }
 
+  /** Notes the error that stops the worker. */
+  #noteFailure(error: unknown): void {
+    this.#failure ??= { error };
+    this.#options.monitor.died(error instanceof Error ? `${error.name}: ${error.message}` : inspect(error));
+  }
+
   #onFailure(batch: Delivery[], error: unknown): void {
     this.#options.monitor.failures += batch.length;
     if (this.#queue === undefined || isMisuse(error)) {
-      this.#failure ??= { error };
+      this.#noteFailure(error);
       this.#end();
       return;
     }

@@ -101,6 +101,7 @@ final class Deliveries {
             stop();
         } catch (RuntimeException | Error thrown) {
             handling.remove(Thread.currentThread());
+            noteDeath(thrown);
             throw thrown;
         } finally {
             source.want(-wanted);
@@ -182,6 +183,7 @@ final class Deliveries {
                 records.forEach(StreamRecord::ack);
             } else if (!source.reject(records, unseen.get())) {
                 failure = failure.or(() -> unseen);
+                noteDeath(unseen.get());
                 end();
             }
             unstored--;
@@ -198,6 +200,25 @@ final class Deliveries {
         // After such an error, as when the memory is used up, the next jobs would fail without their fault.
         boolean isFatal = cause instanceof VirtualMachineError && !(cause instanceof StackOverflowError);
         return !isInterrupted && source.reject(records, cause) && !isFatal;
+    }
+
+    /** Shows the error that stops the worker in its statistics, unless it is a request to stop. */
+    void noteDeath(Throwable cause) {
+        if (!(cause instanceof InterruptedException) && !Thread.currentThread().isInterrupted()) {
+            source.monitor().died(cause);
+        }
+    }
+
+    /** Notes a close in the middle of a loop. An iterator does not learn whether an exception has ended the loop. */
+    void noteIfLoopIsLeft() {
+        lock.lock();
+        try {
+            if (!isStopping && handling.contains(Thread.currentThread())) {
+                source.monitor().died("the program has left its loop");
+            }
+        } finally {
+            lock.unlock();
+        }
     }
 
     /** How long a handler may take. */

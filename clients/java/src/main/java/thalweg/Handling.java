@@ -91,6 +91,7 @@ final class Handling<E extends Exception> {
             }
         } catch (Throwable thrown) {
             failure.compareAndSet(null, thrown);
+            deliveries.noteDeath(thrown);
             deliveries.end();
         } finally {
             deliveries.rest();

@@ -25,6 +25,7 @@ final class Monitor {
     private final String subject;
     private Optional<String> node = Optional.empty();
     private Optional<String> failure = Optional.empty();
+    private Optional<String> fatal = Optional.empty();
     private Heartbeat heartbeat = Heartbeat.getDefaultInstance();
     private Optional<String> explanation = Optional.empty();
     private Optional<Carried> carried = Optional.empty();
@@ -91,6 +92,11 @@ final class Monitor {
         retries++;
     }
 
+    /** Notes why a worker has stopped although it was not asked to. The first cause stays. */
+    synchronized void died(Object cause) {
+        fatal = fatal.or(() -> Optional.of("the worker has stopped: " + cause));
+    }
+
     synchronized void count(long written, long failed) {
         records += written;
         failures += failed;
@@ -111,7 +117,8 @@ final class Monitor {
         Optional<String> reported = Optional.of(heartbeat.getProblem()).filter(text -> !text.isEmpty());
         long bytes = bufferedBytes + heartbeat.getUnackedBytes();
         Duration lag = Duration.ofMillis(heartbeat.getLagMs());
-        return new Stats(node, failure.or(() -> reported).or(this::carried), retries, records, failures, bytes, lag);
+        Optional<String> problem = fatal.or(() -> failure).or(() -> reported).or(this::carried);
+        return new Stats(node, problem, retries, records, failures, bytes, lag);
     }
 
     private Optional<String> carried() {

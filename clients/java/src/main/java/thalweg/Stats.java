@@ -7,7 +7,8 @@ import java.util.Optional;
  * A snapshot of a producer, worker or reader, for health checks and metrics.
  *
  * @param node the address of the node in use; empty while there is no connection
- * @param problem why records are waiting, such as a lost connection, a quota or a shard without a quorum
+ * @param problem why records are waiting, such as a lost connection, a quota or a shard without a quorum, or the
+ *     error that has stopped a worker
  * @param retries the attempts to call a node that have failed so far
  * @param records the records that were written or received so far
  * @param failures the records whose write or handler has failed so far

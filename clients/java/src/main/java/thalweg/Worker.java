@@ -33,6 +33,7 @@ import java.util.concurrent.Future;
 public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
     private final WorkerBuilder settings;
     private final Deliveries deliveries;
+    private volatile boolean hasLoop;
 
     /**
      * What handles records.
@@ -133,6 +134,7 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
      */
     @Override
     public Iterator<StreamRecord> iterator() {
+        hasLoop = true;
         return new Loop();
     }
 
@@ -250,6 +252,9 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
      */
     @Override
     public void close() {
+        if (hasLoop) {
+            deliveries.noteIfLoopIsLeft();
+        }
         deliveries.close();
     }
 
