@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -102,7 +103,7 @@ func accessKeyInLines(text string) AccessKey {
 	var key AccessKey
 	isDefault := true
 	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
+		line = strings.TrimFunc(withoutComment(line), isInvisible)
 		if strings.HasPrefix(line, "[") {
 			isDefault = strings.Trim(line, "[] \t") == "default"
 			continue
@@ -110,11 +111,11 @@ func accessKeyInLines(text string) AccessKey {
 		for _, word := range []string{"export ", "set ", "$env:"} {
 			line = strings.TrimPrefix(line, word)
 		}
-		end := strings.IndexAny(line, "= \t")
+		end := strings.IndexFunc(line, isSeparator)
 		if !isDefault || end < 0 {
 			continue
 		}
-		value := strings.Trim(strings.TrimLeft(line[end:], "= \t"), `"'`)
+		value := strings.Trim(strings.TrimLeftFunc(line[end:], isSeparator), `"'`)
 		switch strings.ToLower(line[:end]) {
 		case "aws_access_key_id":
 			key.ID = value
@@ -124,3 +125,23 @@ func accessKeyInLines(text string) AccessKey {
 	}
 	return key
 }
+
+// withoutComment removes what begins with `#` or `;` after white space, unless that is quoted or begins the value.
+func withoutComment(line string) string {
+	var previous rune
+	for at, sign := range line {
+		if before := line[:at]; (sign == '#' || sign == ';') && unicode.IsSpace(previous) {
+			isQuoted := strings.Count(before, `"`)%2 == 1 || strings.Count(before, "'")%2 == 1
+			if !isQuoted && (strings.Contains(before, "]") || len(strings.FieldsFunc(before, isSeparator)) > 1) {
+				return before
+			}
+		}
+		previous = sign
+	}
+	return line
+}
+
+func isSeparator(r rune) bool { return r == '=' || unicode.IsSpace(r) }
+
+// isInvisible matches what pasted text often has around it.
+func isInvisible(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }

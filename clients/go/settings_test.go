@@ -2,6 +2,7 @@ package thalweg
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -32,6 +33,24 @@ func TestAFileWithAnAccessKeyIsReadAsPeopleSaveIt(t *testing.T) {
 	} {
 		if key, ok := accessKeyIn(decodeText([]byte(content))); !ok || key.ID != "AK1" || key.Secret != "s/1=" {
 			t.Fatalf("%q: %s", content, key)
+		}
+	}
+}
+
+func TestTheSharedCredentialsFilesAreReadAsInEveryLanguage(t *testing.T) {
+	const folder = "../../tests/clients/conformance/credentials/"
+	table, err := os.ReadFile(folder + "expected.tsv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for row := range strings.Lines(string(table)) {
+		name, expected, hasKey := strings.Cut(strings.TrimSuffix(row, "\n"), "\t")
+		key, err := readAccessKey(folder + name)
+		if hasKey && (err != nil || key.ID+"\t"+key.Secret != expected) {
+			t.Errorf("%s: %v, %v", name, key, err)
+		}
+		if !hasKey && !strings.Contains(fmt.Sprint(err), "contains no access key") {
+			t.Errorf("%s: %v, %v", name, key, err)
 		}
 	}
 }

@@ -287,6 +287,19 @@ def test_a_file_with_an_access_key_is_read_as_people_save_it(tmp_path: Path, con
     assert thalweg.AccessKey.from_file(tmp_path / "key") == thalweg.AccessKey("AK1", "s/1=")
 
 
+CREDENTIALS = Path(__file__).parents[3] / "tests/clients/conformance/credentials"
+
+
+@pytest.mark.parametrize("row", (CREDENTIALS / "expected.tsv").read_text().splitlines())
+def test_a_shared_credentials_file_is_read_as_in_every_language(row: str) -> None:
+    name, *key = row.split("\t")
+    if key:
+        assert thalweg.AccessKey.from_file(CREDENTIALS / name) == thalweg.AccessKey(*key)
+    else:
+        with pytest.raises(ValueError, match="contains no access key"):
+            thalweg.AccessKey.from_file(CREDENTIALS / name)
+
+
 def test_a_file_without_an_access_key_is_refused(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("hello")
     with pytest.raises(ValueError, match=r"key: the file contains no access key: expected the lines"):

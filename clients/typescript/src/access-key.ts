@@ -69,17 +69,29 @@ function keyIn(text: string): AccessKey | undefined {
   return typeof id === "string" && typeof secret === "string" ? { id, secret } : undefined;
 }
 
-const LINE = /^(?:export\s+|set\s+|\$env:)?(aws_access_key_id|aws_secret_access_key)\s*[=\s]\s*(.*)$/i;
+const LINE = /^(?:export\s+|set\s+|\$env:)?(aws_access_key_id|aws_secret_access_key)[=\s]+(.*)$/i;
+/** Pasted text often has invisible characters around it. */
+const INVISIBLE_ENDS = /^[\s\p{C}]+|[\s\p{C}]+$/gu;
 
-function linesOfDefaultProfile(text: string): { id?: string; secret?: string } {
-  const found: { id?: string; secret?: string } = {};
+function linesOfDefaultProfile(text: string): { id?: string | undefined; secret?: string | undefined } {
+  const found: { id?: string | undefined; secret?: string | undefined } = {};
   let isDefault = true;
-  for (const line of text.split(/\r?\n/).map((line) => line.trim())) {
+  for (const line of text.split("\n").map((line) => withoutComment(line).replace(INVISIBLE_ENDS, ""))) {
     if (line.startsWith("[")) isDefault = /^\[\s*default\s*\]/.test(line);
     const [, name, given] = LINE.exec(line) ?? [];
-    const value = given?.trim().replace(/^["']+|["']+$/g, "");
-    if (!isDefault || name === undefined || !value) continue;
-    found[name.toLowerCase() === "aws_access_key_id" ? "id" : "secret"] = value;
+    if (!isDefault || name === undefined) continue;
+    found[name.toLowerCase() === "aws_access_key_id" ? "id" : "secret"] =
+      given?.replace(/^["']+|["']+$/g, "") || undefined;
   }
   return found;
+}
+
+/** A comment begins with `#` or `;` after white space, unless that is quoted or begins the value. */
+function withoutComment(line: string): string {
+  for (const { index } of line.matchAll(/(?<=\s)[#;]/g)) {
+    const before = line.slice(0, index);
+    const isQuoted = ['"', "'"].some((quote) => before.split(quote).length % 2 === 0);
+    if (!isQuoted && /\]|[^=\s][=\s]+[^=\s]/.test(before)) return before;
+  }
+  return line;
 }

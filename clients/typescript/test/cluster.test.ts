@@ -286,6 +286,16 @@ test("a file with an access key is read as people save it", () => {
   assert.throws(() => readAccessKey(path), says(InvalidRequestError, /cannot read the access key in/));
 });
 
+test("the shared credentials files are read as in every language", () => {
+  const folder = process.env.CREDENTIALS ?? join(__dirname, "../../../../tests/clients/conformance/credentials");
+  for (const row of readFileSync(join(folder, "expected.tsv"), "utf8").trimEnd().split("\n")) {
+    const [name, id, secret] = row.split("\t");
+    const read = (): AccessKey => readAccessKey(join(folder, name!));
+    if (id === undefined) assert.throws(read, says(InvalidRequestError, /contains no access key/), name);
+    else assert.deepEqual(read(), { id, secret }, name);
+  }
+});
+
 test("the remedy for a failed handshake is named, unless the next attempt may succeed", () => {
   const cases: [string, RegExp | undefined][] = [
     ["Error: certificate has expired", /expired: renew it/],

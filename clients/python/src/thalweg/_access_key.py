@@ -6,6 +6,7 @@ import codecs
 import hmac
 import json
 import os
+import re
 import secrets
 import time
 from collections.abc import Mapping
@@ -20,6 +21,7 @@ _SEALED = (
     "the secret is sealed and can be read only by the `thalweg` command: create a key for this program with "
     "`thalweg admin access-key create`"
 )
+_SETTING = re.compile(r"(?:export |set |\$env:)?\s*(\w+)[=\s]+(.*)")
 
 
 @dataclass(frozen=True)
@@ -80,14 +82,24 @@ def _lines_of_default_profile(text: str) -> dict[str, str]:
     names = {"aws_access_key_id": "id", "aws_secret_access_key": "secret"}
     found: dict[str, str] = {}
     is_default = True
-    for line in map(str.strip, text.splitlines()):
+    for line in map(_trim_invisible, map(_without_comment, text.splitlines())):
         if line.startswith("["):
             is_default = line.strip("[] \t") == "default"
-            continue
-        for word in ("export ", "set ", "$env:"):
-            line = line.removeprefix(word)  # noqa: PLW2901
-        name, _, value = line.replace("=", " ", 1).partition(" ")
-        value = value.strip().strip("\"'")
-        if is_default and value and name.strip().lower() in names:
-            found[names[name.strip().lower()]] = value
-    return found
+        elif is_default and (setting := _SETTING.fullmatch(line)) and (name := names.get(setting[1].lower())):
+            found[name] = setting[2].strip("\"'")
+    return {name: value for name, value in found.items() if value}
+
+
+def _without_comment(line: str) -> str:
+    """A comment begins with `#` or `;` after white space, unless that is quoted or begins the value."""
+    for sign in re.finditer(r"(?<=\s)[#;]", line):
+        before = line[: sign.start()]
+        is_quoted = any(before.count(quote) % 2 for quote in "\"'")
+        if not is_quoted and ("]" in before or len(before.replace("=", " ").split()) > 1):
+            return before
+    return line
+
+
+def _trim_invisible(line: str) -> str:
+    """Pasted text often has invisible characters around it."""
+    return line.strip("".join(one for one in line if one.isspace() or not one.isprintable()))

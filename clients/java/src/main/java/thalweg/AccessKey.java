@@ -29,6 +29,12 @@ public record AccessKey(String id, String secret) {
                     + "`thalweg admin access-key create`";
 
     private static final Pattern JSON_FIELD = Pattern.compile("\"(id|secret)\"\\s*:\\s*\"([^\"\\\\]*)\"");
+    private static final Pattern COMMENT_SIGN = Pattern.compile("(?U)(?<=\\s)[#;]");
+    private static final Pattern SECTION_OR_VALUE = Pattern.compile("(?U)]|[^=\\s][=\\s]+[^=\\s]");
+
+    /** Pasted text often has invisible characters around it. */
+    private static final Pattern INVISIBLE_ENDS = Pattern.compile("^[\\p{Z}\\p{C}]+|[\\p{Z}\\p{C}]+$");
+
     private static final Map<String, String> NAMES =
             Map.of("aws_access_key_id", "id", "aws_secret_access_key", "secret");
 
@@ -99,20 +105,34 @@ public record AccessKey(String id, String secret) {
     private static Map<String, String> linesOfDefaultProfile(String text) {
         Map<String, String> found = new HashMap<>();
         boolean isDefault = true;
-        for (String line : text.lines().map(String::strip).toList()) {
+        for (String saved : text.lines().toList()) {
+            String line = INVISIBLE_ENDS.matcher(withoutComment(saved)).replaceAll("");
             if (line.startsWith("[")) {
                 isDefault = line.replaceAll("[\\[\\] \t]", "").equals("default");
                 continue;
             }
-            String[] parts = line.replaceFirst("^(export |set |\\$env:)", "").split("\\s*=\\s*|\\s+", 2);
+            String[] parts = line.replaceFirst("^(export |set |\\$env:)", "").split("(?U)[=\\s]+", 2);
             String name = NAMES.get(parts[0].toLowerCase(Locale.ROOT));
             if (isDefault && name != null && parts.length == 2) {
-                String value = parts[1].strip().replaceAll("^[\"']+|[\"']+$", "");
-                if (!value.isEmpty()) {
-                    found.put(name, value);
-                }
+                found.put(name, parts[1].replaceAll("^[\"']+|[\"']+$", ""));
             }
         }
+        found.values().removeIf(String::isEmpty);
         return found;
+    }
+
+    /** A comment begins with {@code #} or {@code ;} after white space, unless that is quoted or begins the value. */
+    private static String withoutComment(String line) {
+        for (Matcher sign = COMMENT_SIGN.matcher(line); sign.find(); ) {
+            String before = line.substring(0, sign.start());
+            if (!isOpen(before, '"') && !isOpen(before, '\'') && SECTION_OR_VALUE.matcher(before).find()) {
+                return before;
+            }
+        }
+        return line;
+    }
+
+    private static boolean isOpen(String text, char quote) {
+        return text.chars().filter(one -> one == quote).count() % 2 == 1;
     }
 }

@@ -52,6 +52,21 @@ class ClusterTest {
     }
 
     @Test
+    void theSharedCredentialsFilesAreReadAsInEveryLanguage() throws IOException {
+        Path shared = Path.of("../../tests/clients/conformance/credentials");
+        for (String row : Files.readAllLines(shared.resolve("expected.tsv"))) {
+            String[] fields = row.split("\t");
+            Path file = shared.resolve(fields[0]);
+            if (fields.length > 1) {
+                assertEquals(new AccessKey(fields[1], fields[2]), AccessKey.fromFile(file), row);
+            } else {
+                Exception refusal = assertThrows(IllegalArgumentException.class, () -> AccessKey.fromFile(file), row);
+                assertTrue(refusal.getMessage().contains("contains no access key"), row);
+            }
+        }
+    }
+
+    @Test
     void aFileWithoutAnAccessKeyIsRefused() throws IOException {
         Path file = Files.writeString(folder.resolve("key"), "hello");
         String message = assertThrows(IllegalArgumentException.class, () -> AccessKey.fromFile(file)).getMessage();
