@@ -90,3 +90,41 @@ def test_a_bounded_close_names_the_current_problem(cluster):
     with pytest.raises(thalweg.UnavailableError) as raised:
         producer.close(0)
     assert problem in str(raised.value)
+
+
+@pytest.fixture
+def lenient(cluster):
+    """As `producer`, with the behaviour of version 0.2.0."""
+    with thalweg.Producer("orders", cluster=cluster, timeout=1, strict_flush=False) as made:
+        yield made
+
+
+def test_without_strict_flush_close_still_raises_an_unreported_failure(lenient):
+    lenient.send("key", "a")
+    with pytest.raises(thalweg.UnavailableError):
+        lenient.close()
+
+
+def test_without_strict_flush_only_one_of_the_waiting_calls_raises(lenient):
+    async def main():
+        async with lenient:
+            lenient.send("key", "a")
+            return await asyncio.gather(lenient.flush_async(), lenient.flush_async(), return_exceptions=True)
+
+    assert {type(outcome) for outcome in asyncio.run(main())} == {thalweg.UnavailableError, type(None)}
+
+
+def test_without_strict_flush_only_its_future_reports_a_failure_of_send_async(lenient):
+    async def main():
+        async with lenient:
+            outcome = await lenient.send_async("key", "a")
+        with pytest.raises(thalweg.UnavailableError):
+            await outcome
+
+    asyncio.run(main())
+
+
+def test_without_strict_flush_a_wait_that_times_out_has_read_the_outcome(lenient):
+    with pytest.raises(futures.TimeoutError):
+        lenient.send("key", "a").result(0)
+    lenient.flush()

@@ -43,6 +43,8 @@ class Delivery(Future[Position]):
     _outcome: Position | ThalwegError | None = None
     #: Whether the program has asked for the outcome.
     _is_seen = False
+    #: Otherwise, a wait that times out counts as asking for the outcome.
+    _is_strict = True
     #: Whether the record has headers, a producer time or Kafka fields.
     _has_attributes = False
     #: Whether it is a Kafka tombstone, or has a null or binary key.
@@ -83,7 +85,7 @@ class Delivery(Future[Position]):
         try:
             return super().exception(timeout)
         except futures.TimeoutError:
-            self._is_seen = was_seen
+            self._is_seen = was_seen or not self._is_strict
             raise
 
     def add_done_callback(self, fn: Callable[[Future[Position]], object]) -> None:

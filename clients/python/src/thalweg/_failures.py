@@ -1,6 +1,6 @@
 """The failed records that `flush` and `close` have yet to report.
 
-Holds: a report to one thread or task does not hide a failure from the thread or task that sent the record.
+Holds: if flushes are strict, a report to one thread or task does not hide a failure from the one that sent the record.
 """
 
 from __future__ import annotations
@@ -26,8 +26,9 @@ def current_caller() -> object:
 class Failures:
     """Guarded by the lock of the outbox."""
 
-    def __init__(self) -> None:
-        """Begins with none."""
+    def __init__(self, *, is_strict: bool = True) -> None:
+        """Begins with none. Unless `is_strict`, each failure is reported to one caller only."""
+        self.is_strict = is_strict
         self._unreported: deque[Delivery] = deque()
         self._unreported_to_sender: WeakKeyDictionary[object, deque[Delivery]] = WeakKeyDictionary()
 
@@ -47,12 +48,16 @@ class Failures:
         """The failures to report to this caller."""
         return list(dict.fromkeys(delivery for failed in self._lists(caller) for delivery in failed))
 
-    def reported(self, caller: object, deliveries: set[Delivery]) -> None:
-        """Notes that a flush of this caller has covered these records."""
+    def reported(self, caller: object, deliveries: set[Delivery]) -> set[Delivery]:
+        """Notes that a flush of this caller has covered these records. Returns those that it has to report."""
+        due = deliveries if self.is_strict else deliveries.intersection(self._unreported)
         for failed in self._lists(caller):
             remaining = [delivery for delivery in failed if delivery not in deliveries]
             failed.clear()
             failed.extend(remaining)
+        return due
 
     def _lists(self, caller: object) -> list[deque[Delivery]]:
+        if not self.is_strict:
+            return [self._unreported]
         return [self._unreported_to_sender.setdefault(caller, deque()), self._unreported]

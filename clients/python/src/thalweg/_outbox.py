@@ -137,7 +137,7 @@ class Call:
 class Outbox:
     """All records of one producer that have no outcome. Safe for use by several threads."""
 
-    def __init__(self, stream: str, timeout: float, max_buffered_bytes: int) -> None:
+    def __init__(self, stream: str, timeout: float, max_buffered_bytes: int, *, strict_flush: bool = True) -> None:
         """Each record has `timeout` seconds."""
         self._stream = stream
         self._timeout = timeout
@@ -154,7 +154,7 @@ class Outbox:
         self._unanswered: dict[int, _Request] = {}
         self._stalls = Stalls()
         self._buffered_bytes = 0
-        self._failures = Failures()
+        self._failures = Failures(is_strict=strict_flush)
         #: What each thread tells the program at present, or has told it last.
         self._latest: dict[int, Outcomes] = {}
         self._call = Call([], lambda: None)
@@ -235,8 +235,8 @@ class Outbox:
         """The errors that the program has not read, which the caller must report. All records need their outcome."""
         errors = {one: error for one in covered if (error := one._failure()) is not None}
         with self._lock:
-            self._failures.reported(current_caller(), set(errors))
-        return [error for delivery, error in errors.items() if not delivery._is_seen]
+            due = self._failures.reported(current_caller(), set(errors))
+        return [error for delivery, error in errors.items() if delivery in due and not delivery._is_seen]
 
     def close(self) -> None:
         """Refuses further records."""
@@ -255,7 +255,7 @@ class Outbox:
         self._stalls = Stalls()
         self._waiting.clear()
         self._unanswered.clear()
-        self._failures = Failures()
+        self._failures = Failures(is_strict=self._failures.is_strict)
         self.close()
 
     # What the thread with the calls does.

@@ -54,6 +54,7 @@ class Producer:
         cluster: Cluster | None = None,
         timeout: float = 30.0,
         max_buffered_bytes: int = 32 * 1024 * 1024,
+        strict_flush: bool = True,
     ) -> None:
         """Connects with the first record.
 
@@ -62,6 +63,9 @@ class Producer:
             was sent, it has at most ten minutes, because the cluster detects duplicates only for that long.
         max_buffered_bytes: most bytes of records without an outcome. From then on, `send` waits. It waits earlier if
             the network cannot deliver that much in time.
+        strict_flush: whether a failure is raised by every `flush` and `close` that waits for the record, and once in
+            the thread or task that sent it. Otherwise only the first of these calls raises it. None does then after a
+            wait for the record has timed out, or if `send_async` has sent it outside a handler.
         """
         if not 0 < timeout <= _TIMEOUT_MAX_SECONDS:
             raise ValueError(
@@ -70,7 +74,10 @@ class Producer:
         if max_buffered_bytes < 1:
             raise ValueError("`max_buffered_bytes` must be at least 1")
         self._cluster = cluster or Cluster()
-        self._new_sender = partial(Sender, self._cluster, stream, timeout, max_buffered_bytes)
+        self._new_sender = partial(
+            Sender, self._cluster, stream, timeout, max_buffered_bytes, strict_flush=strict_flush
+        )
+        self._strict_flush = strict_flush
         #: The one of each process, by its number, from the first record on: a process that forks keeps its own, and so
         #: does not share its identity. Locks that exist before are of no use to gevent.
         self._senders: dict[int, Sender] = {}
@@ -177,6 +184,9 @@ class Producer:
         """Waits while the buffer is full, and returns the future of the record."""
         loop = asyncio.get_running_loop()
         outcome = _forwarded.AsyncDelivery(delivery)
+        if not delivery._is_strict and _forwarded.current.get() is None:
+            # asyncio logs the failure of a future that the program never reads.
+            delivery._is_seen = True
         if not sender.outbox.has_room():
             room = loop.create_future()
 
@@ -199,6 +209,7 @@ class Producer:
 
         Raises the first error that the program has not read, by `result()` for example. A failure is raised by every
         flush that waits for the record, or else by the next one, and always once in the thread or task that sent it.
+        `strict_flush=False` changes that.
         """
         with self._flushing() as covered:
             wait_for_all(covered)
@@ -282,6 +293,8 @@ class Producer:
             sender = self._senders.setdefault(os.getpid(), self._new_sender())
         sender.start()
         delivery = sender.outbox.add(record, size + len(traceparent), only_if_room=only_if_room, attributes=attributes)
+        if not self._strict_flush:
+            delivery._is_strict = False
         _forwarded.note(delivery)
         return sender, delivery
 

@@ -34,9 +34,11 @@ _log = logging.getLogger("thalweg")
 class Sender:
     """The buffer and the threads of a producer in one process."""
 
-    def __init__(self, cluster: Cluster, stream: str, timeout: float, max_buffered_bytes: int) -> None:
+    def __init__(
+        self, cluster: Cluster, stream: str, timeout: float, max_buffered_bytes: int, *, strict_flush: bool = True
+    ) -> None:
         """Does nothing before `start`."""
-        self.outbox = Outbox(stream, timeout, max_buffered_bytes)
+        self.outbox = Outbox(stream, timeout, max_buffered_bytes, strict_flush=strict_flush)
         self._cluster = cluster
         self._stream = stream
         self._lock = threading.Lock()

@@ -23,8 +23,8 @@ final class Buffer implements PutCall.Events {
     private final String stream;
     private final long memoryMax;
     private final Outbox outbox;
-    private final Failures failures = new Failures();
-    private final Results results = new Results(failures);
+    private final Failures failures;
+    private final Results results;
 
     private final ReentrantLock lock = new ReentrantLock();
 
@@ -60,9 +60,12 @@ final class Buffer implements PutCall.Events {
     /**
      * @param memoryMax most bytes of records that have no result
      * @param timeout how long each record may take
+     * @param strictFlush as {@link ProducerBuilder#strictFlush}
      * @param sender makes what sends the records of this buffer
      */
-    Buffer(String stream, long memoryMax, Duration timeout, Function<Buffer, Runnable> sender) {
+    Buffer(String stream, long memoryMax, Duration timeout, boolean strictFlush, Function<Buffer, Runnable> sender) {
+        this.failures = new Failures(strictFlush);
+        this.results = new Results(failures);
         this.stream = stream;
         this.memoryMax = memoryMax;
         this.outbox = new Outbox(timeout);

@@ -7,6 +7,9 @@ import java.util.concurrent.TimeoutException;
 
 /** The result of a record. Notes whether the program asks for it, so that no failure goes unnoticed. */
 final class Delivery extends CompletableFuture<Position> {
+    /** Whether a call that returns before the result counts as asking for it. Set before the record is sent. */
+    boolean isPollingReading;
+
     private volatile boolean isSeen;
 
     /** Whether the program has asked for the result, or waits for it. */
@@ -34,7 +37,7 @@ final class Delivery extends CompletableFuture<Position> {
         try {
             return super.get(timeout, unit);
         } catch (TimeoutException | InterruptedException unread) {
-            isSeen = wasSeen;
+            isSeen = wasSeen || isPollingReading;
             throw unread;
         }
     }
@@ -47,15 +50,23 @@ final class Delivery extends CompletableFuture<Position> {
 
     @Override
     public Position getNow(Position valueIfAbsent) {
+        notePolling();
         return isDone() ? join() : valueIfAbsent;
     }
 
     @Override
     public boolean isCompletedExceptionally() {
+        notePolling();
         if (!isDone()) {
             return false;
         }
         isSeen = true;
         return super.isCompletedExceptionally();
+    }
+
+    private void notePolling() {
+        if (isPollingReading) {
+            isSeen = true;
+        }
     }
 }

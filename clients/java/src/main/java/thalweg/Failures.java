@@ -11,22 +11,32 @@ import java.util.stream.Stream;
 /**
  * The failed records that {@code flush} and {@code close} have yet to report.
  *
- * <p>Holds: a report to one thread hides a failure neither from a running flush nor from the thread that sent the
- * record.
+ * <p>Holds: if flushes are strict, a report to one thread hides a failure neither from a running flush nor from the
+ * thread that sent the record.
  */
 final class Failures {
     /** Bounds the memory of a program that never flushes. One unread failure is enough for a flush to throw. */
     private static final int KEPT_MAX = 1000;
 
+    private final boolean isStrict;
     private Backlog unreported = new Backlog();
     private final Map<Thread, Backlog> unreportedToSender = new WeakHashMap<>();
     private final Set<Flush> flushes = new HashSet<>();
 
+    /**
+     * @param isStrict otherwise each failure is reported to one caller only
+     */
+    Failures(boolean isStrict) {
+        this.isStrict = isStrict;
+    }
+
     synchronized void add(PendingRecord record, ThalwegException error) {
         Failure failure = new Failure(record.result, error);
         unreported.add(failure);
-        unreportedToSender.computeIfAbsent(record.thread, thread -> new Backlog()).add(failure);
-        flushes.forEach(flush -> flush.covered.add(failure));
+        if (isStrict) {
+            unreportedToSender.computeIfAbsent(record.thread, thread -> new Backlog()).add(failure);
+            flushes.forEach(flush -> flush.covered.add(failure));
+        }
     }
 
     /** Call this before waiting for the records. */
@@ -56,10 +66,11 @@ final class Failures {
         /** Throws the first failure that the program has not read, and prefers those of this thread. */
         void report() {
             synchronized (Failures.this) {
+                Backlog due = isStrict ? covered : unreported;
                 unreported = new Backlog();
                 Optional.ofNullable(unreportedToSender.remove(Thread.currentThread()))
                         .flatMap(own -> own.unseen().findFirst())
-                        .or(() -> covered.unseen().findFirst())
+                        .or(() -> due.unseen().findFirst())
                         .ifPresent(Errors::throwHere);
             }
         }

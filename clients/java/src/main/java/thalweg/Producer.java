@@ -33,6 +33,7 @@ public final class Producer implements AutoCloseable {
     private final Buffer buffer;
     private final long timeoutNanos;
     private final boolean waits;
+    private final boolean strictFlush;
 
     /**
      * A producer with the default settings, for the cluster that the environment names.
@@ -47,6 +48,7 @@ public final class Producer implements AutoCloseable {
         this.buffer = settings.buffer();
         this.timeoutNanos = settings.timeout.toNanos();
         this.waits = settings.waitForRoom;
+        this.strictFlush = settings.strictFlush;
     }
 
     /**
@@ -104,6 +106,7 @@ public final class Producer implements AutoCloseable {
         PutRecord message = record.message.setTraceparent(Tracing.traceparent()).build();
         Optional<String> fault = fault(message, record.hashKey);
         PendingRecord pending = new PendingRecord(message, System.nanoTime() + timeoutNanos);
+        pending.result.isPollingReading = !strictFlush;
         if (fault.isPresent()) {
             buffer.reject(pending, Errors.local("INVALID_ARGUMENT", fault.get()));
         } else {

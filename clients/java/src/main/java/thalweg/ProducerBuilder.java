@@ -18,6 +18,7 @@ public final class ProducerBuilder {
 
     Duration timeout = Duration.ofSeconds(30);
     boolean waitForRoom = true;
+    boolean strictFlush = true;
 
     ProducerBuilder(String stream) {
         this.stream = stream;
@@ -77,6 +78,19 @@ public final class ProducerBuilder {
     }
 
     /**
+     * Whether a failure is thrown by every {@code flush} and {@code close} that waits for the record, and once in the
+     * thread that sent it.
+     *
+     * @param isStrict by default true; otherwise only the first of these calls throws it, and none does if the program
+     *     has polled the record's future
+     * @return this builder
+     */
+    public ProducerBuilder strictFlush(boolean isStrict) {
+        this.strictFlush = isStrict;
+        return this;
+    }
+
+    /**
      * Makes the producer; calls no node.
      *
      * @return the producer
@@ -92,6 +106,6 @@ public final class ProducerBuilder {
         PutRequest header =
                 PutRequest.newBuilder().setStreamName(stream).setProducerId(ByteString.copyFrom(id)).build();
         Cluster target = cluster.orElseGet(Cluster::fromEnvironment);
-        return new Buffer(stream, maxBufferedBytes, timeout, buffer -> new Sender(target, header, buffer));
+        return new Buffer(stream, maxBufferedBytes, timeout, strictFlush, buffer -> new Sender(target, header, buffer));
     }
 }
