@@ -24,12 +24,16 @@ const timeout = time.Minute
 
 const crashCode = 70
 
+// errAsTold is the failure that a record has asked for.
+var errAsTold = errors.New("as told")
+
 // command is one line of the input.
 type command struct {
 	Do, ID, Stream, Group, Member, Key, Form string
 	Shards, Keys, Records, Bytes             int
 	PauseMS                                  int   `json:"pause_ms"`
 	HandleMS                                 int   `json:"handle_ms"`
+	ComputeMS                                int   `json:"compute_ms"`
 	TimeoutMS                                int   `json:"timeout_ms"`
 	CloseMS                                  int   `json:"close_ms"`
 	StartMS                                  int64 `json:"start_ms"`
@@ -41,6 +45,14 @@ type command struct {
 		VisibilityMS int `json:"visibility_ms"`
 		MaxReceives  int `json:"max_receives"`
 		TimeLimitMS  int `json:"time_limit_ms"`
+	}
+}
+
+func (c command) timeout() time.Duration { return cmp.Or(millis(c.TimeoutMS), timeout) }
+
+// compute keeps the goroutine busy.
+func (c command) compute() {
+	for began := time.Now(); time.Since(began) < millis(c.ComputeMS); {
 	}
 }
 
@@ -86,7 +98,7 @@ func (a *agent) start(given command) {
 		}
 	case "create_group":
 		carryOut = func() error {
-			_, err := thalweg.Groups{Timeout: timeout}.Create(ctx, given.Stream, given.Group, thalweg.TrimHorizon)
+			_, err := thalweg.Groups{Timeout: given.timeout()}.Create(ctx, given.Stream, given.Group, thalweg.TrimHorizon)
 			return err
 		}
 	case "produce":
@@ -112,7 +124,9 @@ func (a *agent) start(given command) {
 	a.commands.Add(1)
 	go func() {
 		defer a.commands.Done()
-		if err := carryOut(); err != nil {
+		if err := carryOut(); errors.Is(err, errAsTold) {
+			a.report(given, "died", fields{})
+		} else if err != nil {
 			a.report(given, "error", failure(err))
 		} else if given.Do != "put" {
 			a.report(given, "done", fields{})
@@ -138,7 +152,8 @@ func (a *agent) control(given command) {
 func millis(count int) time.Duration { return time.Duration(count) * time.Millisecond }
 
 func (a *agent) follow(ctx context.Context, given command) error {
-	reader := thalweg.Reader{Stream: given.Stream, Start: time.UnixMilli(max(given.StartMS, 1)), Follow: true, Timeout: timeout}
+	reader := thalweg.Reader{Stream: given.Stream, Start: time.UnixMilli(max(given.StartMS, 1)), Follow: true}
+	reader.Timeout = given.timeout()
 	reader.Monitor = &thalweg.Monitor{}
 	a.watched.Store(given.ID, reader.Monitor)
 	for record, err := range reader.Records(ctx) {
@@ -146,6 +161,7 @@ func (a *agent) follow(ctx context.Context, given command) error {
 			return err
 		}
 		a.report(given, "read", fields{"data": strings.TrimRight(string(record.Data), " ")})
+		given.compute()
 		if given.Records--; given.Records == 0 {
 			break
 		}
@@ -154,7 +170,7 @@ func (a *agent) follow(ctx context.Context, given command) error {
 }
 
 func (a *agent) produce(ctx context.Context, given command) error {
-	producer := thalweg.Producer{Stream: given.Stream, Timeout: cmp.Or(millis(given.TimeoutMS), timeout)}
+	producer := thalweg.Producer{Stream: given.Stream, Timeout: given.timeout()}
 	a.watched.Store(given.ID, &producer)
 	results := make(chan *thalweg.Result, given.Records)
 	go func() {
@@ -212,7 +228,7 @@ func (a *agent) put(ctx context.Context, given command) error {
 func (a *agent) work(ctx context.Context, given command) error {
 	worker := thalweg.Worker{
 		Stream: given.Stream, Group: given.Group, Member: given.Member,
-		Concurrency: 16, ConnectTimeout: timeout, ManualAck: given.Form == "collect",
+		Concurrency: 16, ConnectTimeout: given.timeout(), ManualAck: given.Form == "collect",
 		BatchRecords: given.BatchRecords, BatchWait: millis(given.BatchWaitMS), Control: &thalweg.Control{},
 	}
 	a.watched.Store(given.ID, worker.Control)
@@ -245,6 +261,7 @@ func (a *agent) work(ctx context.Context, given command) error {
 			})
 		}
 		misbehave(string(records[0].Data))
+		given.compute()
 		time.Sleep(time.Duration(given.HandleMS) * time.Millisecond)
 		return failureFor(string(records[0].Data))
 	}
@@ -297,9 +314,9 @@ func misbehave(data string) {
 func failureFor(data string) error {
 	switch {
 	case strings.HasPrefix(data, "fail"):
-		return errors.New("as told")
+		return errAsTold
 	case strings.HasPrefix(data, "hopeless"):
-		return thalweg.GiveUp(errors.New("as told"))
+		return thalweg.GiveUp(errAsTold)
 	default:
 		return nil
 	}

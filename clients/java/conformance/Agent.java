@@ -11,6 +11,8 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
@@ -21,8 +23,10 @@ import thalweg.Cluster;
 import thalweg.Groups;
 import thalweg.Position;
 import thalweg.Producer;
+import thalweg.ProducerBuilder;
 import thalweg.ShardEvent;
 import thalweg.Stats;
+import thalweg.StreamNotFoundException;
 import thalweg.StreamOptions;
 import thalweg.StreamReader;
 import thalweg.StreamRecord;
@@ -40,6 +44,8 @@ final class Agent {
 
     /** Longer than a busy machine needs for anything. */
     private static final Duration TIMEOUT = Duration.ofMinutes(1);
+
+    private static final Stats NO_STATS = new Stats(Optional.empty(), Optional.empty(), 0, 0, 0, 0, Duration.ZERO);
 
     private final Gson gson = new Gson();
     private final ExecutorService commands = Executors.newCachedThreadPool();
@@ -84,15 +90,38 @@ final class Agent {
         int bytes;
         long pause_ms;
         long handle_ms;
+        long compute_ms;
         long timeout_ms = TIMEOUT.toMillis();
         long close_ms;
         long start_ms = 1;
         int batch_records = BATCH_RECORDS;
         long batch_wait_ms;
         boolean events;
+        Boolean strict_flush;
         int[] only;
         final transient List<StreamRecord> collected = new ArrayList<>();
         Queue queue;
+
+        Duration timeout() {
+            return Duration.ofMillis(timeout_ms);
+        }
+
+        /** Keeps the thread busy. */
+        void compute() {
+            long began = System.nanoTime();
+            while (System.nanoTime() - began < TimeUnit.MILLISECONDS.toNanos(compute_ms)) {
+                Thread.onSpinWait();
+            }
+        }
+    }
+
+    /** The failure that a record has asked for. */
+    private static final class HandlerException extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        HandlerException() {
+            super("as told");
+        }
     }
 
     private static final class Queue {
@@ -110,11 +139,12 @@ final class Agent {
                     tell("done", command);
                 }
                 case "create_group" -> {
-                    new Groups(Cluster.fromEnvironment(), TIMEOUT).create(command.stream, command.group);
+                    new Groups(Cluster.fromEnvironment(), command.timeout()).create(command.stream, command.group);
                     tell("done", command);
                 }
                 case "produce" -> produce(command);
                 case "follow" -> follow(command);
+                case "flush_elsewhere" -> flushElsewhere(command);
                 case "put" -> put(command);
                 case "work" -> work(command);
                 case "pause", "resume", "stats" -> control(command);
@@ -123,6 +153,8 @@ final class Agent {
             }
         } catch (ThalwegException error) {
             tell(failure("error", command, error));
+        } catch (HandlerException asTold) {
+            tell("died", command);
         } catch (InterruptedException impossible) {
             throw new IllegalStateException("nothing interrupts commands", impossible);
         }
@@ -134,7 +166,7 @@ final class Agent {
             case "resume" -> workers.get(command.id).resume(command.only);
             default -> {}
         }
-        Stats stats = watched.getOrDefault(command.id, () -> new StreamReader("unused").stats()).get();
+        Stats stats = watched.getOrDefault(command.id, () -> NO_STATS).get();
         JsonObject event = event("stats", command);
         event.addProperty("node", stats.node().orElse(""));
         event.addProperty("problem", stats.problem().orElse(""));
@@ -156,13 +188,15 @@ final class Agent {
 
     private void follow(Command command) {
         Instant start = Instant.ofEpochMilli(command.start_ms);
-        try (var reader = StreamReader.builder(command.stream).start(start).follow(true).timeout(TIMEOUT).build()) {
+        var builder = StreamReader.builder(command.stream).start(start).follow(true).timeout(command.timeout());
+        try (var reader = builder.build()) {
             watched.put(command.id, reader::stats);
             Iterator<StreamRecord> records = reader.iterator();
             for (int i = 0; i < command.records; i++) {
                 JsonObject event = event("read", command);
                 event.addProperty("data", records.next().text().stripTrailing());
                 tell(event);
+                command.compute();
             }
         }
         tell("done", command);
@@ -197,6 +231,33 @@ final class Agent {
         tell("done", command);
     }
 
+    /** Sends a record to a missing stream, lets another thread flush, and closes the producer. */
+    private void flushElsewhere(Command command) {
+        ProducerBuilder builder = Producer.builder(command.stream).timeout(TIMEOUT);
+        Optional.ofNullable(command.strict_flush).ifPresent(builder::strictFlush);
+        Producer producer = builder.build();
+        producer.send("key", "data");
+        CompletableFuture.runAsync(() -> tellIfRaised(command, "flush", producer::flush), commands).join();
+        tellIfRaised(command, "close", producer::close);
+        tell("done", command);
+    }
+
+    private interface Call {
+        void run() throws InterruptedException;
+    }
+
+    private void tellIfRaised(Command command, String name, Call call) {
+        try {
+            call.run();
+        } catch (StreamNotFoundException raised) {
+            JsonObject event = event("raised", command);
+            event.addProperty("call", name);
+            tell(event);
+        } catch (InterruptedException impossible) {
+            throw new IllegalStateException("nothing interrupts commands", impossible);
+        }
+    }
+
     private void put(Command command) {
         try (Producer producer = producer(command)) {
             Position position = producer.send(command.key, " ".repeat(command.bytes)).join();
@@ -216,7 +277,7 @@ final class Agent {
     }
 
     private static Producer producer(Command command) {
-        return Producer.builder(command.stream).timeout(Duration.ofMillis(command.timeout_ms)).build();
+        return Producer.builder(command.stream).timeout(command.timeout()).build();
     }
 
     private Worker worker(Command command) {
@@ -229,7 +290,7 @@ final class Agent {
                     .visibility(Duration.ofMillis(command.queue.visibility_ms))
                     .maxReceives(command.queue.max_receives)
                     .threads(QUEUE_THREADS)
-                    .connectTimeout(TIMEOUT)
+                    .connectTimeout(command.timeout())
                     .build();
         }
         WorkerBuilder builder = Worker.builder(command.stream, command.group);
@@ -240,7 +301,7 @@ final class Agent {
                 .member(command.member)
                 .threads(THREADS)
                 .concurrentKeys(command.form.startsWith("key"))
-                .connectTimeout(TIMEOUT)
+                .connectTimeout(command.timeout())
                 .build();
     }
 
@@ -278,10 +339,11 @@ final class Agent {
         }
         records.forEach(record -> tellHandled(command, record));
         misbehave(records.get(0).text());
+        command.compute();
         Thread.sleep(command.handle_ms);
         StreamRecord first = records.get(0);
         if (first.text().startsWith("fail")) {
-            throw new IllegalStateException("as told");
+            throw new HandlerException();
         }
         if (first.text().startsWith("hopeless")) {
             first.giveUp("as told");

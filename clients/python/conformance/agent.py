@@ -8,8 +8,8 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future
+from collections.abc import Callable, Coroutine, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import asdict
 from datetime import datetime, timezone
 from functools import partial
@@ -29,6 +29,12 @@ _output = threading.Lock()
 _workers: dict[str, thalweg.Worker] = {}
 _stats: dict[str, Callable[[], thalweg.Stats]] = {}
 _collected: dict[tuple[str, int], list[thalweg.Record]] = {}
+#: The event loops of the commands that are `asynchronous`.
+_loops: dict[str, asyncio.AbstractEventLoop] = {}
+
+
+class HandlerError(RuntimeError):
+    """The failure that a record has asked for."""
 
 
 def emit(event: str, id_: str, **fields: object) -> None:
@@ -52,6 +58,32 @@ def emit_outcome(id_: str, number: int, delivery: Future[thalweg.Position]) -> N
         emit("written", id_, n=number, **delivery.result()._asdict())
 
 
+def timeout_of(command: Command) -> float:
+    """The timeout in seconds."""
+    return float(command.get("timeout_ms", 0)) / 1000 or _TIMEOUT
+
+
+def compute(command: Command) -> None:
+    """Keeps the thread busy for `compute_ms`."""
+    until = time.monotonic() + command.get("compute_ms", 0) / 1000
+    while time.monotonic() < until:
+        pass
+
+
+def run_on_loop(id_: str, work: Coroutine[object, object, None]) -> None:
+    """Runs a command on an event loop, which also has to answer `stats`."""
+
+    async def run() -> None:
+        _loops[id_] = asyncio.get_running_loop()
+        try:
+            await work
+        finally:
+            del _loops[id_]
+            await asyncio.sleep(0)
+
+    asyncio.run(run())
+
+
 def create_stream(command: Command) -> None:
     """Creates a stream."""
     thalweg.Streams(timeout=_TIMEOUT).create(command["stream"], command["shards"])
@@ -59,13 +91,13 @@ def create_stream(command: Command) -> None:
 
 def create_group(command: Command) -> None:
     """Creates a consumer group at the oldest records."""
-    thalweg.Groups(timeout=_TIMEOUT).create(command["stream"], command["group"])
+    thalweg.Groups(timeout=timeout_of(command)).create(command["stream"], command["group"])
 
 
 def produce(command: Command) -> None:
     """Writes numbered records in order."""
     id_ = command["id"]
-    with thalweg.Producer(command["stream"], timeout=command.get("timeout_ms", 0) / 1000 or _TIMEOUT) as producer:
+    with thalweg.Producer(command["stream"], timeout=timeout_of(command)) as producer:
         _stats[id_] = producer.stats
         for number in range(command["records"]):
             text = f"{id_} {number}".ljust(command["bytes"])
@@ -81,6 +113,23 @@ def put(command: Command) -> None:
     with thalweg.Producer(command["stream"], timeout=_TIMEOUT) as producer:
         delivery = producer.send(command["key"], " " * command["bytes"])
         emit("written", command["id"], n=0, **delivery.result()._asdict())
+
+
+def flush_elsewhere(command: Command) -> None:
+    """Sends a record to a missing stream, lets another thread flush, and closes the producer."""
+
+    def report(name: str, call: Callable[[], None]) -> None:
+        try:
+            call()
+        except thalweg.StreamNotFoundError:
+            emit("raised", command["id"], call=name)
+
+    options = {name: value for name, value in command.items() if name == "strict_flush"}
+    producer = thalweg.Producer(command["stream"], timeout=_TIMEOUT, **options)
+    producer.send("key", "data")
+    with ThreadPoolExecutor(1) as other:
+        other.submit(report, "flush", producer.flush).result()
+    report("close", producer.close)
 
 
 def misbehave(data: bytes) -> None:
@@ -118,18 +167,32 @@ def work(command: Command) -> None:
                 data=record.data.decode().rstrip(" "),
             )
         misbehave(records[0].data)
+        compute(command)
         time.sleep(command["handle_ms"] / 1000)
+        if records[0].data.startswith(b"fail"):
+            raise HandlerError("as told")
 
     def handle(record: thalweg.Record) -> None:
         handle_all([record])
-        if record.data.startswith(b"fail"):
-            raise RuntimeError("as told")
         if record.data.startswith(b"hopeless"):
             record.give_up("as told")
 
+    async def handle_async(record: thalweg.Record) -> None:
+        handle(record)
+
+    async def loop_async() -> None:
+        async with worker:
+            async for record in worker:
+                handle(record)
+
+    handlers = _QUEUE_THREADS if "queue" in command else _THREADS
     match command.get("form", "shards"):
+        case "shards" | "keys" if command.get("asynchronous"):
+            run_on_loop(id_, worker.run_async(handle_async, tasks=handlers))
+        case "loop" if command.get("asynchronous"):
+            run_on_loop(id_, loop_async())
         case "shards" | "keys":
-            worker.run(handle, threads=_QUEUE_THREADS if "queue" in command else _THREADS)
+            worker.run(handle, threads=handlers)
         case "loop":
             with worker:
                 for record in worker:
@@ -173,7 +236,7 @@ def new_worker(command: Command) -> thalweg.Worker:
             visibility=visibility,
             max_receives=receives,
             time_limit=queue["time_limit_ms"] / 1000 or None,
-            connect_timeout=_TIMEOUT,
+            connect_timeout=timeout_of(command),
         )
     order: Literal["shard", "key"] = "key" if command.get("form") in {"keys", "key_batches"} else "shard"
     return thalweg.Worker(
@@ -181,7 +244,7 @@ def new_worker(command: Command) -> thalweg.Worker:
         command["group"],
         member=command["member"],
         order=order,
-        connect_timeout=_TIMEOUT,
+        connect_timeout=timeout_of(command),
         auto_ack=command.get("form") != "collect",
         on_shard=partial(on_shard, command["id"]) if command.get("events") else None,
     )
@@ -190,16 +253,29 @@ def new_worker(command: Command) -> thalweg.Worker:
 def follow(command: Command) -> None:
     """Reads the first records of a stream as they arrive."""
     start = datetime.fromtimestamp(command.get("start_ms", 1) / 1000, timezone.utc)
-    with thalweg.read(command["stream"], start=start, follow=True, timeout=_TIMEOUT) as records:
+
+    def handle(record: thalweg.ReadRecord) -> None:
+        emit("read", command["id"], data=record.data.decode().rstrip())
+        compute(command)
+
+    async def loop_async() -> None:
+        for _ in range(command["records"]):
+            handle(await anext(records))
+
+    with thalweg.read(command["stream"], start=start, follow=True, timeout=timeout_of(command)) as records:
         _stats[command["id"]] = records.stats
-        for record in islice(records, command["records"]):
-            emit("read", command["id"], data=record.data.decode().rstrip())
+        if command.get("asynchronous"):
+            run_on_loop(command["id"], loop_async())
+        else:
+            for record in islice(records, command["records"]):
+                handle(record)
 
 
 # `work` is done when the worker has stopped, so `stop` has no event of its own.
 _ACTIONS: dict[str, Callable[[Command], None]] = {
     "create_stream": create_stream,
     "create_group": create_group,
+    "flush_elsewhere": flush_elsewhere,
     "follow": follow,
     "produce": produce,
     "put": put,
@@ -213,6 +289,8 @@ def perform(command: Command) -> None:
         _ACTIONS[command["do"]](command)
     except thalweg.ThalwegError as error:
         emit("error", command["id"], **failure(error))
+    except HandlerError:
+        emit("died", command["id"])
     else:
         if command["do"] != "put":
             emit("done", command["id"])
@@ -227,7 +305,10 @@ def main() -> None:
             _workers[command["id"]].stop()
             continue
         if command["do"] in ("pause", "resume", "stats"):
-            control(command)
+            if loop := _loops.get(command["id"]):
+                loop.call_soon_threadsafe(control, command)
+            else:
+                control(command)
             continue
         if command["do"] == "work":
             _workers[command["id"]] = new_worker(command)

@@ -22,7 +22,7 @@ interface Queue {
   max_receives: number;
   time_limit_ms: number;
 }
-type Command = { id: string } & (
+type Command = { id: string; timeout_ms?: number; compute_ms?: number } & (
   | { do: "create_stream"; stream: string; shards: number }
   | { do: "create_group"; stream: string; group: string }
   | {
@@ -32,7 +32,6 @@ type Command = { id: string } & (
       records: number;
       bytes: number;
       pause_ms: number;
-      timeout_ms?: number;
       close_ms?: number;
     }
   | { do: "follow"; stream: string; records: number; start_ms?: number }
@@ -60,6 +59,14 @@ const TIMEOUT_MS = 60_000;
 const workers = new Map<string, { worker: Worker; ended: Promise<void> }>();
 const watched = new Map<string, { stats(): Stats }>();
 
+/** The failure that a record has asked for. */
+class HandlerError extends Error {}
+
+function compute(ms = 0): void {
+  const until = performance.now() + ms;
+  while (performance.now() < until);
+}
+
 function report(id: string, event: string, fields: object = {}): void {
   process.stdout.write(`${JSON.stringify({ event, id, ...fields })}\n`);
 }
@@ -69,12 +76,13 @@ function failure(error: unknown): object {
   return { reason: error.reason, perhaps_applied: error.perhapsApplied, message: error.message };
 }
 
-async function follow({ id, stream, records, start_ms = 1 }: Of<"follow">): Promise<void> {
+async function follow({ id, stream, records, start_ms = 1, ...times }: Of<"follow">): Promise<void> {
   let left = records;
-  const reader = read(stream, { start: new Date(start_ms), follow: true, timeoutMs: TIMEOUT_MS });
+  const reader = read(stream, { start: new Date(start_ms), follow: true, timeoutMs: times.timeout_ms ?? TIMEOUT_MS });
   watched.set(id, reader);
   for await (const record of reader) {
     report(id, "read", { data: record.data.toString().trimEnd() });
+    compute(times.compute_ms);
     left -= 1;
     if (left === 0) break;
   }
@@ -151,7 +159,8 @@ function work({ id, stream, group, member, handle_ms, form = "shards", queue, ..
           maxReceives: queue.max_receives,
           timeLimitMs: queue.time_limit_ms || undefined,
         };
-  const worker = new Worker(stream, queue === undefined ? group : stream, { ...options, connectTimeoutMs: TIMEOUT_MS });
+  const connectTimeoutMs = more.timeout_ms ?? TIMEOUT_MS;
+  const worker = new Worker(stream, queue === undefined ? group : stream, { ...options, connectTimeoutMs });
   const handleAll = async (records: readonly StreamRecord[]): Promise<void> => {
     if (more.events) report(id, "batch", { shard: records[0]!.shard, records: records.length });
     if (form === "collect") collected.push(...records);
@@ -160,15 +169,18 @@ function work({ id, stream, group, member, handle_ms, form = "shards", queue, ..
       const where = { shard, sequence_number: sequenceNumber, token: Number(token) };
       report(id, "handled", { ...where, receive_count: receiveCount, key: partitionKey, data: text });
     }
+    compute(more.compute_ms);
     await misbehave(records[0]!.data.toString());
     if (handle_ms > 0) await sleep(handle_ms);
     const first = records[0]!;
-    if (first.data.toString().startsWith("fail")) throw new Error("as told");
+    if (first.data.toString().startsWith("fail")) throw new HandlerError("as told");
     if (first.data.toString().startsWith("hopeless")) first.giveUp("as told");
   };
   watched.set(id, worker);
   const batching = { maxRecords: more.batch_records, maxWaitMs: more.batch_wait_ms };
-  const ended = run(worker, form, batching, handleAll).catch((error: unknown) => report(id, "error", failure(error)));
+  const ended = run(worker, form, batching, handleAll).catch((error: unknown) =>
+    error instanceof HandlerError ? report(id, "died") : report(id, "error", failure(error)),
+  );
   workers.set(id, { worker, ended });
 }
 
@@ -198,7 +210,7 @@ async function carryOut(command: Command): Promise<void> {
       await new Streams({ timeoutMs: TIMEOUT_MS }).create(command.stream, { shards: command.shards });
       break;
     case "create_group":
-      await new Groups({ timeoutMs: TIMEOUT_MS }).create(command.stream, command.group);
+      await new Groups({ timeoutMs: command.timeout_ms ?? TIMEOUT_MS }).create(command.stream, command.group);
       break;
     case "follow":
       await follow(command);

@@ -31,27 +31,42 @@ PAUSE_SECONDS_MAX = 4.5
 # A node that is cut off from its peers keeps sending heartbeats, and first has to notice its isolation.
 CUT_OFF_PAUSE_SECONDS_MAX = 5.5
 QUEUE = {"visibility_ms": 30_000, "max_receives": 0, "time_limit_ms": 0}
+CREDENTIALS = Path(__file__).resolve().parent / "credentials"
 
 
 class Feature(Enum):
-    """What some client lacks by design. `README.md` explains each entry."""
+    """What some client or agent lacks. `README.md` explains each entry."""
 
     KEY_BATCHES = "batches by key"
     QUEUE_CREATION = "automatic creation of a queue"
     GZIP_FOR_WORKERS = "compression of a worker's records"
     ONE_NODE_FOR_ALL_SHARDS = "producers and readers that use one node for all shards"
+    REPEATED_FAILURES = "a failure that `close` repeats after another thread's `flush`"
+    COMPUTING_HANDLERS = "a handler that computes"
+    DEATH_IN_STATS = "a handler's failure in the statistics"
+    CONNECT_TIMEOUTS = "the default timeouts for connecting"
 
 
 LACKING = {
-    "rust": {Feature.KEY_BATCHES, Feature.QUEUE_CREATION, Feature.GZIP_FOR_WORKERS, Feature.ONE_NODE_FOR_ALL_SHARDS},
+    "go": {Feature.REPEATED_FAILURES},
+    "rust": {
+        Feature.KEY_BATCHES,
+        Feature.QUEUE_CREATION,
+        Feature.GZIP_FOR_WORKERS,
+        Feature.ONE_NODE_FOR_ALL_SHARDS,
+        Feature.REPEATED_FAILURES,
+    },
+    "typescript": {Feature.REPEATED_FAILURES},
 }
+# What a client or its agent should have, but does not have yet.
+MISSING = {"rust": {Feature.COMPUTING_HANDLERS, Feature.DEATH_IN_STATS, Feature.CONNECT_TIMEOUTS}}
 # The features whose checks the current scenario has left out, by language.
 left_out = defaultdict(set)
 
 
 def has(agent, feature):
     """The only way to exempt a language from a check, so that the summary never counts that check as passed."""
-    if feature in LACKING.get(agent.name, ()):
+    if feature in LACKING.get(agent.name, ()) or feature in MISSING.get(agent.name, ()):
         left_out[agent.name].add(feature)
         return False
     return True
@@ -190,6 +205,127 @@ def a_queue_worker_reports_a_new_queue_and_can_be_paused(agent, _cluster, _toget
     agent.stats("worker", "resume")
     assert [one["receive_count"] for one in agent.wait("worker", "handled", 3)] == [1, 1, 1]
     agent.do("stop", "worker")
+
+
+def records_behind(agent, cluster, group):
+    shards = json.loads(cluster.command(f"group describe {group} --stream {agent.stream} -o json"))["shards"]
+    return sum(shard["records_behind"] for shard in shards)
+
+
+def a_busy_worker_acknowledges_and_lets_its_program_run(agent, cluster, _together):
+    if not has(agent, Feature.COMPUTING_HANDLERS):
+        return
+    # A worker needs 20 s for these, which is longer than a node waits for a heartbeat.
+    records = 400
+    agent.do("create_stream", "stream", shards=1)
+    agent.do("produce", "producer", records=records)
+    for form in ("shards", "loop"):
+        agent.do("create_group", f"group-{form}", group=form)
+        agent.send("work", form, group=form, form=form, compute_ms=50, asynchronous=True)
+        agent.wait(form, "handled", 20)
+        agent.stats(form)
+        eventually(
+            "the cluster has an acknowledgement", lambda form=form: records_behind(agent, cluster, form) < records
+        )
+        assert len(agent.seen(form, "handled")) < records / 2, form
+        agent.wait(form, "handled", records)
+        assert not agent.stats(form)["retries"], form
+        agent.do("stop", form)
+        assert (len(agent.seen(form, "handled")), records_behind(agent, cluster, form)) == (records, 0), form
+
+
+def a_busy_queue_worker_keeps_the_jobs_that_it_has_received(agent, _cluster, _together):
+    if not has(agent, Feature.COMPUTING_HANDLERS):
+        return
+    agent.do("create_stream", "stream", shards=1)
+    # The worker receives 16 jobs at once, which together take longer than their visibility.
+    agent.do("produce", "producer", records=16)
+    queue = {**QUEUE, "visibility_ms": 6000}
+    agent.send("work", "busy", form="shards", queue=queue, compute_ms=500, asynchronous=True)
+    agent.wait("busy", "handled")
+    idle = agent.with_variables()
+    idle.send("work", "idle", form="shards", queue=queue)
+    eventually("all jobs have begun", lambda: len(agent.seen("busy", "handled") + idle.seen("idle", "handled")) >= 16)
+    agent.do("stop", "busy")
+    idle.end()
+    handled = agent.seen("busy", "handled") + idle.events.get(f"{agent.stream}/idle", [])
+    assert [one["receive_count"] for one in handled if one["event"] == "handled"] == [1] * 16, handled
+
+
+def a_busy_reader_lets_its_program_run(agent, _cluster, _together):
+    if not has(agent, Feature.COMPUTING_HANDLERS):
+        return
+    agent.do("create_stream", "stream", shards=1)
+    agent.do("produce", "producer", records=100)
+    agent.send("follow", "reader", records=100, compute_ms=50, asynchronous=True)
+    agent.wait("reader", "read")
+    answered = agent.stats("reader")["at"]
+    assert answered < agent.wait("reader", "read", 100)[50]["at"]
+    agent.wait("reader", "done")
+
+
+def a_new_process_connects_with_a_small_share_of_a_core(agent, cluster, _together):
+    # The agents' own timeouts are longer than the libraries' default.
+    default = {"timeout_ms": 10_000} if has(agent, Feature.CONNECT_TIMEOUTS) else {}
+    agent.create(1)
+    cluster.command(f"put {agent.stream} --key k first")
+    for name, action, event, fields in [
+        ("creation", "create_group", "done", {"group": "other", **default}),
+        ("producer", "produce", "written", {"records": 1}),
+        ("reader", "follow", "read", {"records": 1, **default}),
+        ("worker", "work", "handled", default),
+        ("queue", "work", "handled", {"form": "shards", "queue": QUEUE, **default}),
+    ]:
+        slow = agent.with_variables()
+        # Once the agent answers, its script has nothing left to build.
+        slow.stats("nothing")
+        # A running agent has a head start, so this is about as hard as a tenth of a core is for a new program.
+        with slow.throttled(0.05):
+            slow.send(action, name, **fields)
+            slow.wait(name, event)
+        assert not slow.stats(name).get("retries"), name
+        slow.end()
+
+
+def a_worker_that_has_died_of_its_handler_reports_a_problem(agent, cluster, _together):
+    if not has(agent, Feature.DEATH_IN_STATS):
+        return
+    agent.create(1)
+    agent.send("work", "stopped")
+    deliver(agent, "producer", "stopped", 1)
+    agent.do("stop", "stopped")
+    assert not agent.stats("stopped").get("problem")
+
+    cluster.command(f"put {agent.stream} --key k fail")
+    for form in ("shards", "keys", "batches", "loop"):
+        agent.send("work", form, form=form)
+        agent.wait(form, "died")
+        problem = agent.stats(form).get("problem") or ""
+        assert problem.startswith("the worker has stopped"), (form, problem)
+        # Most languages do not show the exception in a loop to the iterator.
+        assert form == "loop" or "as told" in problem, (form, problem)
+
+
+def close_repeats_a_failure_unless_flush_is_not_strict(agent, _cluster, _together):
+    if not has(agent, Feature.REPEATED_FAILURES):
+        return
+    for name, fields, expected in [("default", {}, ["flush", "close"]), ("older", {"strict_flush": False}, ["flush"])]:
+        agent.do("flush_elsewhere", name, **fields)
+        assert [one["call"] for one in agent.seen(name, "raised")] == expected, name
+
+
+def every_library_reads_the_same_credentials_files(agent, cluster, together):
+    """Comes last, because the node then requires the key."""
+    rows = [line.split("\t") for line in (CREDENTIALS / "expected.tsv").read_text().splitlines()]
+    key = rows[0][1:]
+    given = cluster.folder / "key.json"
+    together(lambda: given.write_text(json.dumps({"id": key[0], "secret": key[1]})))
+    together(lambda: cluster.kill(1))
+    together(lambda: cluster.start(1, changed={"auth": "required", "access-key-file": given}))
+    for name in [name for name, *its_key in rows if its_key == key]:
+        other = agent.with_variables(THALWEG_CREDENTIALS=str(CREDENTIALS / name))
+        other.do("create_stream", name, stream=f"{agent.stream}-{name}", shards=1)
+        other.end()
 
 
 def nothing_is_read_before_a_future_start(agent, _cluster, _together):
@@ -494,6 +630,13 @@ SCENARIOS = {
         a_slow_line_fails_no_record_and_loses_no_connection,
         clients_leave_a_silent_address_within_seconds,
         a_producer_outlasts_a_long_outage_or_closes_in_time,
+        a_busy_worker_acknowledges_and_lets_its_program_run,
+        a_busy_queue_worker_keeps_the_jobs_that_it_has_received,
+        a_busy_reader_lets_its_program_run,
+        a_new_process_connects_with_a_small_share_of_a_core,
+        a_worker_that_has_died_of_its_handler_reports_a_problem,
+        close_repeats_a_failure_unless_flush_is_not_strict,
+        every_library_reads_the_same_credentials_files,
     ],
     3: [
         a_queue_worker_that_knows_only_the_name_leaves_a_silent_node,
@@ -536,7 +679,10 @@ def summary(agents, ended_well):
     passed = [agent.name for agent in agents if agent.name not in failed and agent.name not in left_out]
     parts = [f"{len(passed)} of {len(agents)} passed"]
     parts += [f"{name} failed" for name in failed]
-    parts += [f"not applicable to {name}: {one.value}" for name, features in left_out.items() for one in features]
+    for name, features in left_out.items():
+        for one in features:
+            why = "SKIPPED for" if one in MISSING.get(name, ()) else "not applicable to"
+            parts.append(f"{why} {name}: {one.value}")
     return "; ".join(parts)
 
 

@@ -6,12 +6,13 @@ belongs to the caller, so that single links can be cut or slowed down.
 
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -23,6 +24,8 @@ CLEAN = {name: value for name, value in os.environ.items() if not name.startswit
 NODES, AGENTS = 9, 8
 # A single node is behind all addresses of the name.
 ADDRESSES = (1, 2, 3)
+# The period in which Linux applies a CPU limit.
+THROTTLE_PERIOD_SECONDS = 0.1
 
 eventually = partial(wait_until, seconds=90, pause=0.1)
 
@@ -91,7 +94,7 @@ class Cluster:
         self.stack.callback(process.kill)
         return process
 
-    def start(self, *numbers):
+    def start(self, *numbers, changed=None):
         for node in numbers:
             (self.folder / f"ready-{node}").unlink(missing_ok=True)
             host = f"node-{node}.test" if len(self.numbers) > 1 else "cluster.test"
@@ -107,6 +110,7 @@ class Cluster:
                 "advertise-public": f"{host}:{self.port}",
                 "advertise-peer": f"node-{node}.test:{self.peer_port}",
                 "seeds": ",".join(f"node-{other}.test:{self.peer_port}" for other in self.numbers),
+                **(changed or {}),
             }
             command = [self.binary, "server", *(f"--{name}={value}" for name, value in settings.items())]
             self.nodes[node] = self.spawn(f"node-{node}", node, command, {})
@@ -167,6 +171,31 @@ class Agent:
         other = self.another(**variables)
         other.stream = self.stream
         return other
+
+    def end(self):
+        self.process.stdin.close()
+        assert self.process.wait(90) == 0
+
+    @contextmanager
+    def throttled(self, share):
+        """Lets the process run on one core for this share of the time, as the CPU limit of a container does."""
+
+        def throttle():
+            while not is_over.wait(share * THROTTLE_PERIOD_SECONDS):
+                self.process.send_signal(signal.SIGSTOP)
+                time.sleep((1 - share) * THROTTLE_PERIOD_SECONDS)
+                self.process.send_signal(signal.SIGCONT)
+
+        core = {max(os.sched_getaffinity(0))}
+        for thread in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread.name), core)
+        is_over = threading.Event()
+        in_thread(throttle)
+        try:
+            yield
+        finally:
+            is_over.set()
 
     def read_events(self):
         for line in self.process.stdout:
