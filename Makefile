@@ -36,7 +36,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(if $(IS_OPTIMISED),$(BUILD_SIMULATE)
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
-	manual-sizes site progress full-disks test-replicas test-old-replicas test-recovery
+	manual-sizes site progress full-disks test-replicas test-old-replicas test-recovery test-old-libraries
 
 EVERYDAY := dev test-log test verify fix test-all bench install
 # Prints `TARGET|DESCRIPTION` for each target that has a description.
@@ -132,6 +132,10 @@ test-old-positions: releases
 test-old-replicas: releases
 	$(BUILD_TESTED)
 	THALWEG_OLD_BIN=$(abspath $(THALWEG_CACHE))/releases/ce975cbe/thalweg tests/replicas/run $(TESTED) -m old_release $(ARGS)
+
+test-old-libraries: ## run the last release's library tests, unchanged, against the new libraries (ARGS="python go")
+	$(BUILD_TESTED)
+	clients/test-released $(TESTED) $(ARGS)
 
 test-replicas: ## compare every replica with a ledger through trims, drains, reshards and kills (ARGS="--seed=7 --seconds=600")
 	$(BUILD_TESTED)

@@ -202,6 +202,13 @@ SUITES = (
         reads_sources=False,
     ),
     Suite(
+        "old-libraries",
+        "the last release's tests of the four libraries, unchanged, against the libraries of this checkout",
+        tools=LANGUAGES,
+        commands=(Job("old-libraries", ("make", "--no-print-directory", "test-old-libraries")),),
+        reads_sources=False,
+    ),
+    Suite(
         "sdks",
         "the AWS CLI and the SDKs for Go, Java, JavaScript and Rust; three of them while nodes fail",
         tools=(*LANGUAGES, "jq"),
