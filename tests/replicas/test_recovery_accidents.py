@@ -73,17 +73,18 @@ def test_status_advises_a_recovery_if_a_running_node_has_lost_the_only_replica()
         assert_all_streams_work(day)
 
 
-def test_pruning_keeps_the_last_backup_that_has_the_lost_records():
+@pytest.mark.parametrize("lost", [[3], [2, 3]])
+def test_pruning_keeps_the_last_backup_that_has_the_lost_records(lost):
     with disaster(3, 3) as day:
         location = str(day.nodes.folder / "backups")
         day.create("orders", replicas=1, shards=3)
         day.write("orders", 200)
         day.nodes.run("backup", "create", location, "--keep-last", "1")
-        day.lose([3])
+        day.lose(lost)
         assert day.recover(1)["lost_shards"]
         for _ in range(2):
             day.nodes.insist("backup", "create", location, "--keep-last", "1")
-        assert len(day.nodes.run("backup", "ls", location)) == 2
+        assert [backup["last_before_loss"] for backup in day.nodes.run("backup", "ls", location)] == [True, False]
 
 
 def test_a_running_schedule_notices_at_once_that_records_were_lost():

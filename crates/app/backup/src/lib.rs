@@ -68,7 +68,7 @@ pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use memory::Memory;
 pub use progress::Progress;
-pub use pruning::{Prunable, prunable, superseded};
+pub use pruning::{Prunable, is_last_before_loss, prunable, superseded};
 pub use restore::{
     LeftOut, Restore, RestoreOptions, Restored, begun, partitions_without_gap, restore, restore_with_jobs,
     restore_with_options,

@@ -286,14 +286,6 @@ pub struct Listed {
     pub(crate) written: BTreeMap<String, UnixMillis>,
 }
 
-impl Listed {
-    /// Whether the cluster's next backup was made after a recovery or a rollback, and may lack records that this one has.
-    pub fn is_last_before_loss(&self, backup: &Backup) -> bool {
-        let mut later = self.backups.iter().skip_while(|other| other.id != backup.id).skip(1);
-        later.find(|next| next.cluster == backup.cluster).is_some_and(|next| next.set_back_ms != backup.set_back_ms)
-    }
-}
-
 impl Backup {
     /// Whether it lacks anything that could not be copied. A backup without a majority is expected to lack shards.
     pub fn is_partial(&self) -> bool {

@@ -8,7 +8,7 @@ use thalweg_types::StreamName;
 
 use crate::BackupError;
 use crate::location::Store;
-use crate::manifest::{self, Backup, Listed};
+use crate::manifest::{self, Backup, Listed, StreamInBackup};
 use crate::verify::shows_damage;
 
 /// The outcome of [`prunable`].
@@ -60,6 +60,20 @@ pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -
     let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| replaces(newer, by_age[at])).count();
     let old = (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]);
     old.filter(|old| of.is_none_or(|of| of.id != old.id)).collect()
+}
+
+/// Whether `backups[at]` is the last complete one of its kind from before a recovery or a rollback, so that the later ones
+/// may lack records that it has. The list begins with the oldest.
+pub fn is_last_before_loss(backups: &[Backup], at: usize) -> bool {
+    let (backup, later) = (&backups[at], &backups[at + 1..]);
+    let is_complete = |it: &Backup| !it.without_majority && !it.is_partial();
+    let repeats = |it: &Backup| is_complete(it) && is_alike(it, backup) && it.set_back_ms == backup.set_back_ms;
+    // A recovery of the controller gives the cluster another id, but keeps those of its streams.
+    let has_stream =
+        |own: &StreamInBackup| backup.streams.iter().any(|it| (&it.name, it.stream_id) == (&own.name, own.stream_id));
+    let is_same_cluster = |it: &Backup| it.cluster == backup.cluster || it.streams.iter().any(has_stream);
+    let follows_loss = |it: &Backup| it.set_back_ms > backup.set_back_ms && is_same_cluster(it);
+    is_complete(backup) && !later.iter().any(repeats) && later.iter().any(follows_loss)
 }
 
 fn counts(backup: &Backup) -> bool {

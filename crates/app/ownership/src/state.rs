@@ -50,7 +50,8 @@ pub(crate) fn displaced(location: OwnedLocation) -> String {
     format!(
         "another cluster owns the {name} location, so this cluster {effect}. Either this cluster is a copy, or its \
          disks were rolled back. If this is the cluster to keep, first stop the other one. If this cluster's disks \
-         lack the newest records, run `thalweg admin rolled-back`. Then run `thalweg admin take-over`{other_command}"
+         lack the newest records, and you have not run `thalweg admin recover`, run `thalweg admin rolled-back`. \
+         Then run `thalweg admin take-over`{other_command}"
     )
 }
 

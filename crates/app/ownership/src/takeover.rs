@@ -22,8 +22,8 @@ use crate::{Owner, OwnershipError, is_recorded};
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 /// The tokens cannot tell a rollback from a test copy that ran while this cluster was down.
 const OLDER_DISKS: &str = "warning: the storage was newer than the disks of this cluster. If the disks were restored \
-    from a snapshot, and you have not run `thalweg admin rolled-back` yet, run it before clients reconnect. Otherwise, \
-    new records will reuse the sequence numbers and offsets of lost records";
+    from a snapshot, and you have not run `thalweg admin rolled-back` yet, run it before clients reconnect, unless you have \
+    run `thalweg admin recover`. Otherwise, new records will reuse the sequence numbers and offsets of lost records";
 
 pub(crate) async fn in_time<T, E: Into<OwnershipError>>(
     patience: Duration,

@@ -330,7 +330,7 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
     let store = args.place.open(&s3_access(args.storage.timeout)?).map_err(BackupError::from)?;
     let listed = manifest::list(&store).await?;
     let mut listing = Listing::new(&["BACKUP", "CREATED", "RECORDS", "SIZE", "MADE", "STREAMS"]);
-    for backup in &listed.backups {
+    for (at, backup) in listed.backups.iter().enumerate() {
         let marked = |stream: &StreamInBackup| match &stream.stale {
             Some(_) => format!("{} (stale)", stream.name),
             None if !stream.replica_warnings.is_empty() => format!("{} (may lack records)", stream.name),
@@ -345,7 +345,7 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
             (false, false) if backup.schedule_secs.is_some() => "scheduled",
             (false, false) => "complete",
         };
-        let is_before_loss = listed.is_last_before_loss(backup);
+        let is_before_loss = thalweg_backup::is_last_before_loss(&listed.backups, at);
         let made = if is_before_loss { format!("{made}, last before a loss") } else { made.to_owned() };
         let mut object = described(backup);
         object["last_before_loss"] = is_before_loss.into();
