@@ -63,7 +63,7 @@ impl Terms {
             policy: spec.compaction.filter(|_| spec.writable && spec.seal.is_none() && spec.topic.is_some())?,
             now,
             seen,
-            expired_until: spec.deletable_until(now).max(spec.dropped_until.unwrap_or_default()),
+            expired_until: spec.expired_until(now).max(spec.dropped_until.unwrap_or_default()),
             retention_ms: u64::from(spec.retention_hours) * HOUR_MS,
         })
     }

@@ -100,7 +100,7 @@ impl Sizes {
             problems.set(Topic::FullStreams, problem(full.len()));
             noted.retain(|id| full.contains_key(id));
             for Limited { stream, limit, bytes } in &limited {
-                if limit.drops_at(*bytes) {
+                if limit.drops_at(*bytes) && stream.expiry_paused_until(self.clock.now()).is_none() {
                     self.drop_oldest(stream, *limit).await;
                 } else if limit.refuses_at(*bytes) && noted.insert(stream.id) {
                     self.note(&stream.name, StreamNote::Full { limit_bytes: limit.bytes }).await;

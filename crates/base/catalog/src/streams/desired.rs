@@ -13,14 +13,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 use thalweg_types::{
     GroupId, HashRange, KeyVersion, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
 };
 
 use crate::changed;
 use crate::streams::shards::ById;
-use crate::streams::stream::expired_until;
+use crate::streams::stream::{expired_until, expiry_time};
 use crate::{
     Catalog, CompactionPolicy, Durability, LostObject, ReshardId, RetentionGrace, RetentionHold, Shard, ShardState,
     SizeLimit, Stream, StreamStatus, TopicShard,
@@ -111,19 +110,18 @@ pub struct Continuation {
 impl ReplicaSpec {
     /// Records that arrived before this time are past retention.
     pub fn expired_until(&self, now: UnixMillis) -> UnixMillis {
-        expired_until(self.retention_hours, self.trimmed_until, now)
+        expired_until(self.retention_hours, self.trimmed_until, expiry_time(self.expiry_resumes_at, now))
     }
 
-    /// The grace period of a lower retention, unless it has ended. A recovery may have lowered the retention from any value.
+    /// The grace period of a lower retention, unless it has ended.
     pub fn running_grace(&self, now: UnixMillis) -> Option<RetentionGrace> {
-        let unlimited = |until| RetentionGrace { previous_hours: RETENTION_HOURS_UNLIMITED, until: Some(until) };
-        self.expiry_resumes_at.map(unlimited).into_iter().chain(self.retention_grace).find(|grace| grace.runs_at(now))
+        self.retention_grace.filter(|grace| grace.runs_at(now))
     }
 
     /// Records that arrived before this time have expired, and no change of the retention brings them back.
     pub fn deletable_until(&self, now: UnixMillis) -> UnixMillis {
         let hours = self.running_grace(now).map_or(self.retention_hours, |grace| grace.previous_hours);
-        expired_until(hours, self.trimmed_until, now)
+        expired_until(hours, self.trimmed_until, expiry_time(self.expiry_resumes_at, now))
     }
 
     /// The abandoned object that had this log index.

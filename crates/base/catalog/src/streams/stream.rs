@@ -52,7 +52,8 @@ pub struct Stream {
     /// until retention ends, so that their readers find the children. Only moves forward.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_until: Option<UnixMillis>,
-    /// No record expires before this time, because a recovery may have lost a change of the retention.
+    /// No record expires before this time, because a recovery may have lost an increase of the retention or of the size
+    /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry_resumes_at: Option<UnixMillis>,
     /// What is known about its tiered records.
@@ -100,6 +101,11 @@ pub struct Loading {
 /// See [`Stream::expired_until`].
 pub(super) fn expired_until(retention_hours: u32, trimmed_until: UnixMillis, now: UnixMillis) -> UnixMillis {
     now.minus_ms(u64::from(retention_hours) * HOUR_MS).max(trimmed_until)
+}
+
+/// The time by which records expire. It is the start of the epoch while a recovery has paused the expiry.
+pub(super) fn expiry_time(resumes_at: Option<UnixMillis>, now: UnixMillis) -> UnixMillis {
+    if resumes_at.is_some_and(|resumes_at| now < resumes_at) { UnixMillis(0) } else { now }
 }
 
 /// The status of a stream.
@@ -224,7 +230,12 @@ impl Stream {
     /// bound here, because a record's arrival time may come from a clock that is behind the one that set
     /// the creation time.
     pub(crate) fn expired_until(&self, now: UnixMillis) -> UnixMillis {
-        expired_until(self.retention_hours, self.trimmed_until, now)
+        expired_until(self.retention_hours, self.trimmed_until, expiry_time(self.expiry_resumes_at, now))
+    }
+
+    /// Until when a recovery has paused the expiry and the size limit, if the pause lasts at `now`.
+    pub fn expiry_paused_until(&self, now: UnixMillis) -> Option<UnixMillis> {
+        self.expiry_resumes_at.filter(|resumes_at| now < *resumes_at)
     }
 
     /// Records that arrived before this time are deleted, even if the retention would keep them.
@@ -234,7 +245,7 @@ impl Stream {
 
     /// Records that arrived before this time have expired at `now`, or were deleted.
     pub fn removed_until(&self, now: UnixMillis) -> UnixMillis {
-        expired_until(self.retention_hours, self.deleted_until(), now)
+        expired_until(self.retention_hours, self.deleted_until(), expiry_time(self.expiry_resumes_at, now))
     }
 
     /// Changes the retention. Records that have expired by `now` stay deleted, even if the new one is longer.
@@ -246,9 +257,7 @@ impl Stream {
 
     /// Makes the expiry by a retention that is being replaced final. A recovery's pause of the expiry ends instead.
     pub(super) fn end_retention_of(&mut self, hours: u32, now: UnixMillis) {
-        if self.expiry_resumes_at.take().is_none_or(|resumes| resumes <= now) {
-            self.trimmed_until = expired_until(hours, self.trimmed_until, now);
-        }
+        self.trimmed_until = expired_until(hours, self.trimmed_until, expiry_time(self.expiry_resumes_at.take(), now));
     }
 
     /// Number of shards that count towards limits: the open ones, and those that a stream that is being

@@ -278,6 +278,8 @@ fn a_lost_increase_of_the_retention_can_be_repeated_before_anything_expires() {
     let mut after = recovered_on_node_3(&cluster_with_stream(1), at_hour(100));
     let deletable_until = |catalog: &Catalog, now| desired_replicas(catalog, NodeId(3))[0].deletable_until(now);
     assert_eq!(deletable_until(&after, at_hour(105)), UnixMillis(0));
+    assert_eq!(desired_replicas(&after, NodeId(3))[0].expired_until(at_hour(105)), UnixMillis(0), "nothing is hidden");
+    assert_eq!(stream(&after).trim_horizon(at_hour(105)), stream(&after).created_at, "closed shards stay listed");
     assert_eq!(deletable_until(&after, at_hour(106)), at_hour(82));
 
     let raise = |now| Command::SetRetention { stream: name("s"), hours: 96, change: RetentionChange::Increase, now };

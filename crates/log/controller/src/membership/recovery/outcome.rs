@@ -91,8 +91,8 @@ pub(crate) fn with_disks(of_plan: RecoverClusterResponse, plan: &Plan<'_>) -> Re
     if !of_plan.controller_survives {
         all_doubts.push(format!(
             "the survivors cannot prove that revision {} is the newest catalog: streams, splits, merges and settings \
-             after it are lost, with the records of such shards that no survivor has. If a retention was raised since, \
-             raise it again within {EXPIRY_PAUSE_HOURS} hours, during which no record expires",
+             after it are lost, with the records of such shards that no survivor has. If a retention or a size limit was \
+             raised since, raise it again within {EXPIRY_PAUSE_HOURS} hours, during which no record expires",
             of_plan.revision
         ));
     }
