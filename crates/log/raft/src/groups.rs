@@ -31,7 +31,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::adapter::Raft;
-use crate::adapter::applier::{self, Applier};
+use crate::adapter::applier::Applier;
 use crate::adapter::config::raft_config;
 use crate::adapter::log_store::LogStore;
 use crate::adapter::network::{GroupNetwork, MetricsWatches, RaftMetricsCell};
@@ -58,6 +58,7 @@ impl RaftGroups {
     /// The registry over a node's log. Starts the tasks that watch peers and fitness, put idle groups to sleep and
     /// look for damage; must be called within a tokio runtime.
     pub fn start(id: NodeId, options: Options, log: NodeLog, connector: Arc<dyn Connector>) -> RaftGroups {
+        recover::discard_contradicting_logs(&log);
         let groups = RaftGroups(Arc::new(Registry::new(NodeContext::new(id, options, log, connector))));
         tokio::spawn(failover::watch_peers(Arc::downgrade(&groups.0), groups.0.node.peers.events()));
         tokio::spawn(hibernate::run(Arc::downgrade(&groups.0)));
@@ -106,14 +107,7 @@ impl RaftGroups {
         }
         let node = &self.0.node;
         let log = node.log.group(id);
-        let is_unusable = log.state().fence.is_up() && applier::contradicts_checkpoint(&log)?;
-        if is_unusable {
-            tracing::error!(
-                group = %id,
-                "the group's checkpoint does not match its log; its peers must send it a snapshot and the log"
-            );
-        }
-        if is_unusable || log.is_ending() {
+        if log.is_ending() {
             log_io::durable(|done| log.destroy(done)).await?;
         }
         let applier = Applier::open(log.clone(), machine)?;

@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::{EntryPayload, StoredMembership};
-use thalweg_storage::{Fence, GroupLog, GroupState};
+use thalweg_storage::{Fence, GroupLog, GroupState, NodeLog};
 use thalweg_types::{GroupId, NodeId};
 
 use super::RaftGroups;
@@ -55,6 +55,21 @@ pub struct LogHistory {
     pub terms: Vec<(u64, u64)>,
     /// An index up to which the entries are committed.
     pub committed: u64,
+}
+
+/// Empties the logs in which damage has put replaced entries below the checkpoint. It must precede every other use of the
+/// logs, because a recovery would count those entries, and lift the fence.
+pub(super) fn discard_contradicting_logs(node: &NodeLog) {
+    let contradicts =
+        |log: &GroupLog| log.state().fence.is_up() && applier::contradicts_checkpoint(log).unwrap_or(false);
+    for log in node.known_groups().filter(contradicts) {
+        tracing::error!(
+            group = %log.id(),
+            "the group's checkpoint does not match its log; its peers must send it a snapshot and the log"
+        );
+        // If this fails, the log is still ending, and is destroyed again before it is used.
+        log.destroy(Box::new(drop));
+    }
 }
 
 impl RaftGroups {

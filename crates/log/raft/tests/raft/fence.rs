@@ -326,6 +326,9 @@ async fn a_replica_whose_checkpoint_includes_replaced_entries_serves_none_of_the
     durable(|done| log.append(replaced, true, done)).await;
     log.set_checkpoint_source(Arc::new(move || checkpoint.clone()));
     durable(|done| log.trim(trimmed, term, done)).await;
+    drop(log);
+    let parts = cluster.stop_without_close(3).await;
+    cluster.restart(3, parts).await;
 
     let replica = cluster.open(3, 1, &ALL).await;
     assert_eq!(bodies(&replica, last).await[..10], values[10..]);
