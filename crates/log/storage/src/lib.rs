@@ -48,6 +48,7 @@ pub use group_log::{GroupLog, GroupState};
 pub use health::{Health, SYNC_BUCKETS, Stats};
 pub use node_log::{NodeLog, WrittenShare};
 pub use options::{Driver, Options};
+pub use read::meter::ReadPace;
 pub use recovery::OpenReport;
 pub use sealing::Sealing;
 pub use space::reserve::claim_space_to_start;

@@ -13,8 +13,8 @@ use crate::mover::{Trigger, reclaim};
 use crate::shared::Shared;
 use crate::threads::Threads;
 use crate::{
-    Driver, Health, OpenError, OpenReport, Options, RecordStore, Stats, StorageError, WritePace, mover, recovery,
-    space, writer,
+    Driver, Health, OpenError, OpenReport, Options, ReadPace, RecordStore, Stats, StorageError, WritePace, mover,
+    recovery, space, writer,
 };
 
 /// The log of a node: one write-ahead log and one record store for all its groups. Cheap to clone.
@@ -156,6 +156,16 @@ impl NodeLog {
     /// The speed of the writer since the last call. It does not touch the disk, which may be stalled.
     pub fn take_write_pace(&self) -> WritePace {
         self.shared.queue.take_pace()
+    }
+
+    /// Whether the disk is full because it has no inodes left.
+    pub fn lacks_inodes(&self) -> bool {
+        space::is_disk_full(&self.shared) && self.shared.disk.lacks_inodes(&self.shared.options.dir)
+    }
+
+    /// The reads from the disk since the last call.
+    pub fn take_read_pace(&self) -> ReadPace {
+        self.shared.reads.take()
     }
 
     /// Moves all applied entries to the record store, and blocks until they are durable there. Fails with

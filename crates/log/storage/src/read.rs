@@ -4,6 +4,8 @@
 //! entry is located under the group's lock and read without it. If it has moved in between, it is located
 //! again.
 
+pub(crate) mod meter;
+
 use std::sync::atomic::Ordering::Relaxed;
 
 use thalweg_wal::{ReadError as WalError, RecordKind, WalPosition, WalReader};
@@ -97,8 +99,8 @@ fn read_some(
         }
         let read = match location {
             Location::Memory(entries) => Ok(entries),
-            Location::Wal(places) => read_wal(shared, group, from, places, &mut trial),
-            Location::Store { to } => read_store(shared, group, from, to, &mut trial),
+            Location::Wal(places) => shared.reads.time(|| read_wal(shared, group, from, places, &mut trial)),
+            Location::Store { to } => shared.reads.time(|| read_store(shared, group, from, to, &mut trial)),
         };
         match read {
             Ok(entries) => {
@@ -111,8 +113,10 @@ fn read_some(
             break;
         }
     }
-    if matches!(problem, ReadError::Corrupt { .. }) {
-        shared.counters.corrupt_entries.fetch_add(1, Relaxed);
+    match problem {
+        ReadError::Corrupt { .. } => drop(shared.counters.corrupt_entries.fetch_add(1, Relaxed)),
+        ReadError::Io(_) => shared.reads.note_failure(group.id, from),
+        ReadError::Trimmed { .. } | ReadError::Missing => {}
     }
     Err(problem)
 }
@@ -174,7 +178,7 @@ fn read_wal(
         if !budget.take(position.len as usize) {
             break;
         }
-        let entry = peer_copy.map_or_else(|| read_frame(&shared.reader, group, index, position), Ok);
+        let entry = peer_copy.map_or_else(|| read_frame(shared, &shared.reader, group, index, position), Ok);
         match entry {
             Ok(entry) => entries.push(entry),
             Err(error) if entries.is_empty() => return Err(error),
@@ -185,6 +189,7 @@ fn read_wal(
 }
 
 pub(crate) fn read_frame(
+    shared: &Shared,
     reader: &WalReader,
     group: &GroupMemory,
     index: u64,
@@ -203,6 +208,7 @@ pub(crate) fn read_frame(
         Err(error @ WalError::Io { .. }) => {
             // Unreadable bytes are repaired from a peer like wrong ones.
             tracing::warn!(group = %group.id, index, %error, "a log entry cannot be read");
+            shared.reads.note_failure(group.id, index);
             Err(corrupt())
         }
     }

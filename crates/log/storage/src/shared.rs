@@ -16,6 +16,7 @@ use crate::health::Counters;
 use crate::kept::KeptSegments;
 use crate::mover::state::{Backlog, MoverState};
 use crate::mover::store_outage::StoreOutage;
+use crate::read::meter::ReadMeter;
 use crate::recovery::node_meta::NodeMeta;
 use crate::space::Reserve;
 use crate::writer::busy_share::WriteLoad;
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     /// None after the log was closed.
     pub(crate) wal: Mutex<Option<Wal>>,
     pub(crate) reader: WalReader,
+    pub(crate) reads: ReadMeter,
     /// Whether the record store may refer to segments of the write-ahead log.
     pub(crate) keeps_segments: AtomicBool,
     pub(crate) entry_bytes_max: u64,
@@ -91,6 +93,7 @@ impl Shared {
         let cache = Cache::new(parts.options.cache_bytes, gauges.clone());
         groups.values().for_each(|group| cache.add(group, 0));
         Shared {
+            reads: ReadMeter::default(),
             reserve: Arc::new(Reserve::new(parts.disk.clone(), &parts.options)),
             reader: parts.wal.reader(),
             keeps_segments: AtomicBool::new(false),

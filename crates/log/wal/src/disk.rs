@@ -47,8 +47,12 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Bytes that can still be allocated on the file system of `dir`.
+    /// Bytes that can still be allocated on the file system of `dir`. None can if it lacks inodes.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+    /// Whether the file system of `dir` has too few inodes left for new files.
+    fn lacks_inodes(&self, _dir: &Path) -> bool {
+        false
+    }
     /// The size of the file system of `dir`, without the blocks that it reserves for the superuser.
     fn total_bytes(&self, _dir: &Path) -> io::Result<u64> {
         Err(io::ErrorKind::Unsupported.into())

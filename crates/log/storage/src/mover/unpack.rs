@@ -412,7 +412,7 @@ fn copy_referred<'a>(
     let (mut entries, mut chunk): (Vec<LogEntry>, usize) = (Vec::new(), 0);
     for Reference { index, position } in references {
         let in_memory = || group.lock().recent.read(*index, index + 1, &mut ReadBudget::new(1)).pop();
-        match read::read_frame(reader, group, *index, *position).or_else(|error| in_memory().ok_or(error)) {
+        match read::read_frame(shared, reader, group, *index, *position).or_else(|error| in_memory().ok_or(error)) {
             Ok(entry) => {
                 chunk += entry.byte_count();
                 entries.push(entry);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, fdatasync, statvfs, statx};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, StatVfs, StatxFlags, fadvise, fallocate, fdatasync, statvfs, statx};
 use rustix::io::{Errno, pread, pwritev};
 
 use self::direct::DirectWriter;
@@ -76,13 +76,24 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = statvfs(dir)?;
-        Ok(stat.f_bavail * stat.f_frsize)
+        Ok(if lacks_inodes(&stat) { 0 } else { stat.f_bavail * stat.f_frsize })
+    }
+
+    fn lacks_inodes(&self, dir: &Path) -> bool {
+        statvfs(dir).is_ok_and(|stat| lacks_inodes(&stat))
     }
 
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = statvfs(dir)?;
         Ok((stat.f_blocks.saturating_sub(stat.f_bfree) + stat.f_bavail) * stat.f_frsize)
     }
+}
+
+/// A file system without a fixed number of inodes reports none at all.
+fn lacks_inodes(stat: &StatVfs) -> bool {
+    /// Enough for a segment and for one flush of the record store.
+    const INODES_MIN: u64 = 16;
+    stat.f_files > 0 && stat.f_favail < INODES_MIN
 }
 
 impl DiskFile for RealFile {
