@@ -1,12 +1,12 @@
 //! A wall clock that is checked against those of the other nodes.
 //!
-//! Nodes report their time in their answers to pings. A node whose own clock is far off, for example
-//! because it was wrong from the start, uses the median of all clocks. By its own clock it would treat
-//! every record as expired, or stamp new ones with a time below which no later record may fall.
+//! Nodes report their time in their answers to pings. A node whose own clock is off uses the median of all
+//! clocks. By its own clock it would hide records from readers that start at a time, treat every record as
+//! expired, or stamp new ones with a time below which no later record may fall.
 //!
 //! Holds:
 //! * While more than half of the nodes that have ever reported their time are right, this clock is off by
-//!   at most [`TOLERANCE`] and the latency of a ping. A report stays valid while its node is silent.
+//!   at most [`OFFSET_MAX`] and the latency of a ping. A report stays valid while its node is silent.
 //! * If two clocks differ, the earlier one counts. Keeping records for too long does less harm than
 //!   deleting them too early.
 //! * The last time on which a majority agreed while this process runs is remembered. It advances with the
@@ -27,7 +27,10 @@ use thalweg_types::{Agreement, Clock, NodeId, UnixMillis};
 use super::moment::Moment;
 use crate::RaftGroups;
 
-/// By how much a node's own clock may differ from the median before the median replaces it.
+/// By how much a node's own clock may differ from the median before the median replaces it. It is above the error of the
+/// slowest ping.
+const OFFSET_MAX: Duration = Duration::from_secs(1);
+/// By how much clocks may differ and still agree on what has expired.
 pub const TOLERANCE: Duration = Duration::from_secs(600);
 
 /// The time on which the nodes agree.
@@ -84,14 +87,14 @@ impl Clock for AgreedClock {
         let (own, peers) = (self.own.now(), self.groups.peer_times());
         let mut last_agreement = self.last_agreement.lock();
         let reported = peers.iter().map(|(_, time)| *time);
-        if last_agreement.is_due(&self.own) && self.agreement_with(own, &peers) == Agreement::Reached {
+        if last_agreement.is_due(&self.own) && self.agreement_with(own, &peers, OFFSET_MAX) == Agreement::Reached {
             last_agreement.0 = Some((agreed(own, reported.clone().collect()), Moment::now(&self.own)));
         }
         agreed(own, reported.chain(last_agreement.now(&self.own)).collect())
     }
 
     fn agreement(&self) -> Agreement {
-        self.agreement_with(self.own.now(), &self.groups.peer_times())
+        self.agreement_with(self.own.now(), &self.groups.peer_times(), TOLERANCE)
     }
 
     fn suspended(&self) -> Duration {
@@ -100,10 +103,10 @@ impl Clock for AgreedClock {
 }
 
 impl AgreedClock {
-    fn agreement_with(&self, own: UnixMillis, peers: &[(NodeId, UnixMillis)]) -> Agreement {
+    fn agreement_with(&self, own: UnixMillis, peers: &[(NodeId, UnixMillis)], within: Duration) -> Agreement {
         let members = self.members.read();
         let reported = peers.iter().filter(|(node, _)| members.contains(node)).map(|(_, time)| *time);
-        agreement(own, reported.collect(), members.len())
+        agreement(own, reported.collect(), members.len(), within)
     }
 }
 
@@ -114,21 +117,21 @@ fn median(own: UnixMillis, mut others: Vec<UnixMillis>) -> UnixMillis {
     others[(others.len() - 1) / 2]
 }
 
-fn is_near(one: UnixMillis, other: UnixMillis) -> bool {
-    one.0.abs_diff(other.0) <= TOLERANCE.as_millis() as u64
+fn is_near(one: UnixMillis, other: UnixMillis, within: Duration) -> bool {
+    one.0.abs_diff(other.0) <= within.as_millis() as u64
 }
 
 /// The own time, or the median of all if the own time is far from it.
 fn agreed(own: UnixMillis, others: Vec<UnixMillis>) -> UnixMillis {
     let median = median(own, others);
-    if is_near(own, median) { own } else { median }
+    if is_near(own, median, OFFSET_MAX) { own } else { median }
 }
 
 /// Whether more than half of the members are near the median. `members` is their number, and `reported` are
 /// the times that the other members have reported.
-fn agreement(own: UnixMillis, reported: Vec<UnixMillis>, members: usize) -> Agreement {
+fn agreement(own: UnixMillis, reported: Vec<UnixMillis>, members: usize, within: Duration) -> Agreement {
     let median = median(own, reported.clone());
-    let near = reported.into_iter().chain([own]).filter(|time| is_near(*time, median)).count();
+    let near = reported.into_iter().chain([own]).filter(|time| is_near(*time, median, within)).count();
     match members {
         0 => Agreement::Pending,
         1 => Agreement::Alone,
@@ -153,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_far_off_is_overruled_by_the_others() {
-        for wrong in [NOW + 87_600 * HOUR_MS, NOW - 87_600 * HOUR_MS] {
+        for wrong in [NOW + 87_600 * HOUR_MS, NOW - 87_600 * HOUR_MS, NOW + 3_000, NOW - 240_000] {
             assert_eq!(of(wrong, &[NOW, NOW + 5]), NOW + if wrong > NOW { 5 } else { 0 });
             assert_eq!(of(NOW, &[wrong, NOW + 5]), NOW, "and overrules no other");
         }
@@ -186,7 +189,7 @@ mod tests {
     }
 
     fn agreement_of(own: u64, reported: &[u64], members: usize) -> Agreement {
-        agreement(UnixMillis(own), reported.iter().copied().map(UnixMillis).collect(), members)
+        agreement(UnixMillis(own), reported.iter().copied().map(UnixMillis).collect(), members, TOLERANCE)
     }
 
     #[test]
@@ -227,7 +230,7 @@ mod tests {
         ) {
             let mut all: Vec<u64> = right.iter().map(|skew| NOW + skew).chain(wrong).collect();
             let own = all.swap_remove(own.index(all.len()));
-            prop_assert!(of(own, &all).abs_diff(NOW) <= 60_000 + TOLERANCE.as_millis() as u64);
+            prop_assert!(of(own, &all).abs_diff(NOW) <= 60_000 + OFFSET_MAX.as_millis() as u64);
         }
     }
 }
