@@ -194,7 +194,7 @@ async fn run_election(
         let vote = core.raft().server_metrics().borrow_watched().vote;
         (vote.leader_id.voted_for == core.node.id.0 && !vote.committed).then_some(vote.leader_id.term)
     };
-    let is_up = |voter: u64| core.node.peers.is_up(NodeId(voter));
+    let is_up = |voter: u64| core.is_up(NodeId(voter));
     // After a timeout the votes of the last election may still be under way.
     if !ballots.borrow().is_pending(is_up) {
         let voted_before = own_vote();
@@ -266,9 +266,7 @@ fn release_slot(slot: Option<ElectionSlot>, ended: ElectionResult) {
 
 /// Another live candidate that has this replica's vote or pre-vote, and until when it may win.
 fn promised_candidate(leader: &LeaderContact) -> Option<(NodeId, Instant)> {
-    leader
-        .granted_vote()
-        .filter(|(candidate, until)| *until > Instant::now() && leader.core.node.peers.is_up(*candidate))
+    leader.granted_vote().filter(|(candidate, until)| *until > Instant::now() && leader.core.is_up(*candidate))
 }
 
 /// Waits as long as another live candidate that has this replica's vote or pre-vote may win.
@@ -286,7 +284,7 @@ fn candidate_queue(
     status: &GroupStatus,
     dead: Option<NodeId>,
 ) -> Vec<NodeId> {
-    let is_live = |node: &NodeId| Some(*node) != dead && (*node == core.node.id || core.node.peers.is_up(*node));
+    let is_live = |node: &NodeId| Some(*node) != dead && (*node == core.node.id || core.is_up(*node));
     let mut queue = order_of_candidates(status.voters.iter().copied().collect(), core.id);
     queue.retain(is_live);
     // After a start the preferred leader comes first. Any other leader would hand over to it, which costs

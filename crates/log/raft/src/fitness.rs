@@ -1,28 +1,35 @@
 //! Fit to lead: whether a replica can do a leader's work, although its node answers pings.
 //!
 //! ```text
-//!   disk, round trips ─► monitor ─► Condition ══ answers to pings ══► peers
-//!                                       └─► rule ─► handovers, order of candidates, placement
+//!   disk, round trips, reads, commits ─► monitor ─► Condition ══ answers to pings ══► peers
+//!                                                       └─► rule ─► handovers, order of candidates, placement
 //! ```
-//! Each node judges itself: its [`monitor`] compares its disk and its links with those of its peers. The [`rule`] ranks
-//! the replicas of a group by the published [`condition`]s, so all nodes arrive at the same order. [`tasks`] connects both
-//! with the running node.
+//! Each node judges itself: its [`monitor`] compares its disk, its links and the [`results`] of its work with those of its
+//! peers. Only [`absences`] are judged by the peers. The [`rule`] ranks the replicas of a group by the published
+//! [`condition`]s, so all nodes arrive at the same order. [`tasks`] connects both with the running node.
 //!
 //! A node with a stalled disk cannot hand over, because stepping down needs a saved vote. Its replicas are *suspended*
-//! instead: they neither lead nor campaign, and its peers treat the node as down until the disk responds.
+//! instead: they neither lead nor campaign, and their peers treat them as down until the disk responds. A replica is not
+//! suspended while its group has no majority without it.
 //!
 //! Holds: fitness only influences which replica leads, so a wrong judgement cannot lose a record. It needs neither the
 //! controller nor a write to the disk.
 
+mod absences;
 pub(crate) mod condition;
 pub(crate) mod monitor;
 mod recent;
+pub(crate) mod results;
 pub(crate) mod rule;
+mod sampler;
 pub(crate) mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
@@ -39,8 +46,13 @@ use rule::Voter;
 #[derive(Default)]
 pub(crate) struct OwnFitness {
     pub(crate) condition: watch::Sender<Arc<Condition>>,
-    /// Separate from the condition, because every replica watches it.
-    pub(crate) is_stalled: watch::Sender<bool>,
+    /// While the disk is stalled, the groups that need this node. Separate from the condition, because every replica
+    /// watches it.
+    pub(crate) stall: watch::Sender<Option<Vec<u64>>>,
+    /// Whether reads from the disk hang, so that readers should not wait for them.
+    pub(crate) reads_hang: watch::Sender<bool>,
+    /// The bytes of the commands that this node has proposed since the last sample.
+    pub(crate) proposed_bytes: AtomicU64,
     findings: Mutex<Findings>,
     declared: Mutex<Declared>,
 }
@@ -50,6 +62,7 @@ pub(crate) struct OwnFitness {
 pub(crate) struct Declared {
     is_stopping: bool,
     rejects_clients: bool,
+    refuses_connections: bool,
     closed_ports: BTreeSet<NodeId>,
     unfit_replicas: BTreeMap<GroupId, Fitness>,
     room_bytes: Option<u64>,
@@ -63,17 +76,23 @@ impl OwnFitness {
 }
 
 impl NodeContext {
+    fn condition(&self, id: NodeId) -> Option<Arc<Condition>> {
+        if id == self.id { Some(self.fitness.condition.borrow().clone()) } else { self.peers.condition(id) }
+    }
+
     /// The fitness of a node, and of its replica of a group. Nodes of earlier releases report only a full disk.
     pub(crate) fn voter(&self, id: NodeId, group: GroupId) -> Voter {
-        let (condition, is_full) = if id == self.id {
-            (Some(self.fitness.condition.borrow().clone()), self.is_full())
-        } else {
-            (self.peers.condition(id), self.peers.is_full(id))
+        let condition = self.condition(id);
+        let is_full = if id == self.id { self.is_full() } else { self.peers.is_full(id) };
+        let (is_one_way, is_unsteady) = {
+            let found = self.fitness.findings.lock();
+            (found.one_way_peers.contains(&id), found.unsteady_peers.contains(&id))
         };
         let observed = match is_full {
             true => Fitness::DiskFull,
             // A node that can call no peer does not know that they are running, and finds no fault with itself.
-            false if self.fitness.findings.lock().one_way_peers.contains(&id) => Fitness::PartlyUnreachable,
+            false if is_one_way => Fitness::PartlyUnreachable,
+            false if is_unsteady => Fitness::Recovering,
             false if condition.is_some() || self.peers.is_up(id) => Fitness::Fit,
             false => Fitness::Down,
         };
@@ -90,8 +109,35 @@ impl NodeContext {
 impl RaftCore {
     /// Whether this replica stays out of Raft because its disk is stalled. A sole voter has no replacement, and continues.
     pub(crate) fn is_suspended(&self) -> bool {
-        let is_stalled = *self.node.fitness.is_stalled.borrow();
-        is_stalled && self.raft().voter_ids().any(|voter| voter != self.node.id.0)
+        let is_dispensable = |needed_by: &Vec<u64>| needed_by.binary_search(&self.id.0).is_err();
+        self.node.fitness.stall.borrow().as_ref().is_some_and(is_dispensable)
+            && self.raft().voter_ids().any(|voter| voter != self.node.id.0)
+    }
+
+    /// Whether another node is up, and its replica of this group is not suspended.
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        self.node.peers.is_up(node) && !self.node.peers.suspends(node, self.id)
+    }
+
+    /// Whether this replica votes with others, and those of them that are fitter than `limit` are no majority.
+    fn is_needed(&self, limit: Fitness) -> bool {
+        let voters = self.voters();
+        let others = voters.iter().filter(|voter| voter.id != self.node.id);
+        let able = others.clone().filter(|voter| voter.node < limit).count();
+        (1..voters.len()).contains(&others.count()) && 2 * able <= voters.len()
+    }
+
+    /// Whether this replica and the other voters without a fault are a majority, so that a slow commit is this node's fault.
+    /// While the voters change, a commit needs more than that.
+    fn has_fit_majority(&self) -> bool {
+        let is_changing = {
+            let metrics = self.raft().metrics();
+            let now = metrics.borrow_watched();
+            now.membership_config != now.committed_membership_config
+        };
+        let voters = self.voters();
+        let fit = voters.iter().filter(|voter| voter.id == self.node.id || voter.node <= Fitness::Recovering);
+        !is_changing && voters.len() > 1 && 2 * fit.count() > voters.len()
     }
 
     /// The voters in the order of the group's candidates, which spreads the groups of one node over all others.
@@ -126,6 +172,13 @@ impl Group {
         rule::successors(core.own_voter(), &core.voters())
     }
 
+    /// Whether readers fare better at `leader` than at this replica.
+    pub(crate) fn is_less_fit_than(&self, leader: NodeId) -> bool {
+        let core = &self.replica().core;
+        let own = core.own_voter().node;
+        matches!(own, Fitness::Slow | Fitness::OldRecordsUnreadable) && core.node.voter(leader, core.id).fitness() < own
+    }
+
     /// Whether this replica may hand over to `node` merely to balance the load.
     pub fn may_balance_to(&self, node: NodeId) -> bool {
         let core = &self.replica().core;
@@ -139,7 +192,12 @@ impl RaftGroups {
         self.node().voter(node, group).fitness()
     }
 
-    /// What this node has found wrong with its disk and its links.
+    /// How long the disk of a node has been stalled or unreadable. `None` if it works, or the node does not respond.
+    pub fn disk_failure(&self, node: NodeId) -> Option<Duration> {
+        self.node().condition(node)?.disk_failed_ms.map(Duration::from_millis)
+    }
+
+    /// What this node has found wrong with its disk, its links and its work.
     pub fn findings(&self) -> Findings {
         self.node().fitness.findings.lock().clone()
     }
@@ -152,6 +210,11 @@ impl RaftGroups {
     /// Sets whether this node's settings reject clients that most nodes accept.
     pub fn set_rejects_clients(&self, rejects_clients: bool) {
         self.node().fitness.declared.lock().rejects_clients = rejects_clients;
+    }
+
+    /// Sets whether this node closes the new connections of clients.
+    pub fn set_refuses_connections(&self, refuses_connections: bool) {
+        self.node().fitness.declared.lock().refuses_connections = refuses_connections;
     }
 
     /// Announces that this node is about to stop. Its replicas get no more leadership, and have

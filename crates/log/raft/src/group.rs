@@ -80,10 +80,14 @@ impl Group {
     }
 
     /// Whether this replica may serve readers in place of its leader: it is in contact with the leader, has caught up,
-    /// and applies commits promptly. The delay is measured between calls, so a reader has to call this regularly.
+    /// applies commits promptly, and its node serves readers as well. The delay is measured between calls, so a reader has to call this regularly.
     pub fn is_current(&self) -> bool {
         let delay = self.0.follower.apply_lag.measure_delay(self.0.applier.last_applied());
-        self.entries_behind().is_some() && !self.is_catching_up() && delay <= READ_DELAY_MAX
+        let leader = self.0.core.status.borrow().leader;
+        self.entries_behind().is_some()
+            && !self.is_catching_up()
+            && delay <= READ_DELAY_MAX
+            && !leader.is_some_and(|leader| self.is_less_fit_than(leader))
     }
 
     /// Whether this replica votes, but has not caught up with its leader since it was opened.
@@ -135,14 +139,31 @@ impl Group {
     /// Committed commands from index `from`, at most `max_bytes` but at least one if there is any.
     pub async fn read(&self, from: u64, max_bytes: usize) -> Result<Page, ReadError> {
         let applied = *self.applied().borrow();
-        read::read(&self.0.log, from, applied, max_bytes).await
+        let hanging = || Err(ReadError::Io(std::io::Error::other("reads from this node's disk hang")));
+        self.unless_reads_hang(from, read::read(&self.0.log, from, applied, max_bytes)).await.unwrap_or_else(hanging)
     }
 
     /// The committed commands at the first of these rising indexes, until they reach `max_bytes`. The result ends before
     /// an index whose command cannot be read; [`Self::read`] reports the reason.
     pub async fn read_at(&self, indexes: &[u64], max_bytes: usize) -> Vec<read::CommittedEntry> {
         let applied = *self.applied().borrow();
-        read::read_at(&self.0.log, indexes, applied, max_bytes).await
+        let reading = read::read_at(&self.0.log, indexes, applied, max_bytes);
+        self.unless_reads_hang(indexes.first().copied().unwrap_or(0), reading).await.unwrap_or_default()
+    }
+
+    /// Gives up a read that begins at `from` if reads from the disk hang, so that its client asks another replica. No
+    /// further read from the disk begins then, because each would block a thread.
+    async fn unless_reads_hang<T>(&self, from: u64, reading: impl Future<Output = T>) -> Option<T> {
+        let reads_hang = &self.0.core.node.fitness.reads_hang;
+        if *reads_hang.borrow() {
+            let needs_no_disk = from > self.0.applier.last_applied() || self.0.log.cached(from, from + 1, 1).is_some();
+            return if needs_no_disk { Some(reading.await) } else { None };
+        }
+        tokio::select! {
+            biased;
+            read = reading => Some(read),
+            _ = async { reads_hang.subscribe().wait_for(|hangs| *hangs).await.is_ok() } => None,
+        }
     }
 
     /// Makes `voters` the group's voters. New ones catch up as learners first, then one joint change

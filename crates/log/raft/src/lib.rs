@@ -50,6 +50,7 @@ pub use clock::{AgreedClock, CLOCK_TOLERANCE, SteadyClock, TimeUncertain};
 pub use compare::{Comparison, Digest, SavedState, hash_of_part};
 pub use fitness::condition::Fitness;
 pub use fitness::monitor::Findings;
+pub use fitness::results::ReadFault;
 pub use group::Group;
 pub use group::membership::MembershipError;
 pub use group::propose::{AppliedEntry, Proposal, ProposeError};

@@ -102,7 +102,7 @@ async fn complete_hand_over(core: Arc<RaftCore>, to: NodeId, term: u64) {
 /// obstacle may have passed, and `to` may be the only replica that has the whole log.
 fn next_candidate(core: &RaftCore, to: NodeId, attempt: usize) -> NodeId {
     let voters = core.status.borrow().voters.clone();
-    let mut live_voters: Vec<NodeId> = voters.into_iter().filter(|node| core.node.peers.is_up(*node)).collect();
+    let mut live_voters: Vec<NodeId> = voters.into_iter().filter(|node| core.is_up(*node)).collect();
     live_voters.sort_by_key(|node| *node == to);
     match attempt.checked_sub(NAMED_REQUESTS_MAX) {
         Some(turn) if !live_voters.is_empty() => live_voters[turn % live_voters.len()],
@@ -169,7 +169,7 @@ pub(crate) async fn ask_others_to_lead(fence: &ReplicaFence) {
 /// The other voters that are up.
 fn live_other_voters(core: &RaftCore) -> Vec<NodeId> {
     let voters = &core.status.borrow().voters;
-    voters.iter().copied().filter(|node| *node != core.node.id && core.node.peers.is_up(*node)).collect()
+    voters.iter().copied().filter(|node| *node != core.node.id && core.is_up(*node)).collect()
 }
 
 /// Tells `node` that `to` takes over, if `node` still follows this leader of `term`. If `node` is `to`,

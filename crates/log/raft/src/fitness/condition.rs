@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use thalweg_types::NodeId;
+use thalweg_types::{GroupId, NodeId};
 
 /// How well a replica can do a leader's work, from best to worst. The numbers leave gaps for later variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -15,9 +15,10 @@ pub enum Fitness {
     Fit = 0,
     /// The node was unfit recently. It keeps its leaders, and gets others only from nodes that fail requests.
     Recovering = 10,
-    /// The node's disk or network is much slower than those of its peers.
+    /// The node's disk, its network or the commits of its shards are much slower than those of its peers.
     Slow = 20,
-    /// The replica cannot serve some older records, because it lacks their encryption key or has wrongly rejected them.
+    /// The replica cannot serve some older records: it lacks their encryption key, has wrongly rejected them, or cannot
+    /// read them from the disk.
     OldRecordsUnreadable = 30,
     /// The node's settings reject clients that other nodes accept.
     RejectsClients = 35,
@@ -48,10 +49,10 @@ impl fmt::Display for Fitness {
         f.write_str(match self {
             Fitness::Fit => "is fit to lead",
             Fitness::Recovering => "has only just recovered from a fault",
-            Fitness::Slow => "has a much slower disk or network than its peers",
-            Fitness::OldRecordsUnreadable => "lacks an encryption key of older records, or hides some of them",
+            Fitness::Slow => "is much slower than its peers",
+            Fitness::OldRecordsUnreadable => "cannot serve some older records",
             Fitness::RejectsClients => "rejects clients that other nodes accept",
-            Fitness::PartlyUnreachable => "cannot be reached by all nodes",
+            Fitness::PartlyUnreachable => "cannot be reached by all nodes and clients",
             Fitness::KeyMissing => "lacks the current encryption key",
             Fitness::DiskFull => "has a full disk",
             Fitness::Stopping => "is shutting down",
@@ -87,10 +88,38 @@ pub(crate) struct Condition {
     /// The free disk space above the reserve.
     #[prost(uint64, optional, tag = "12")]
     pub(crate) room_bytes: Option<u64>,
+    /// While the disk is stalled: the groups that have no majority without this node, in rising order.
+    #[prost(uint64, repeated, tag = "13")]
+    pub(crate) needed_by: Vec<u64>,
+    /// For this node and for each peer that it reaches: with how many nodes that one is linked in both directions.
+    #[prost(btree_map = "uint64, uint64", tag = "14")]
+    pub(crate) link_counts: BTreeMap<u64, u64>,
+    /// The slowest recent read from the disk. `None` if there was none.
+    #[prost(uint64, optional, tag = "15")]
+    pub(crate) slowest_read_ms: Option<u64>,
+    /// The typical time to a commit when this node last led busy shards.
+    #[prost(uint64, optional, tag = "16")]
+    pub(crate) typical_commit_ms: Option<u64>,
+    /// The peers that receive this node's entries late.
+    #[prost(uint64, repeated, tag = "17")]
+    pub(crate) lagging: Vec<u64>,
+    /// How long the disk has been stalled or unreadable. `None` if it works.
+    #[prost(uint64, optional, tag = "18")]
+    pub(crate) disk_failed_ms: Option<u64>,
 }
 
 impl Condition {
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         self.reached.contains(&node.0)
+    }
+
+    /// Whether the node's replica of a group stays out of Raft because of a stalled disk.
+    pub(crate) fn suspends(&self, group: GroupId) -> bool {
+        self.fitness() == Fitness::DiskStalled && self.needed_by.binary_search(&group.0).is_err()
+    }
+
+    /// Whether all replicas of the node do.
+    pub(crate) fn suspends_all(&self) -> bool {
+        self.fitness() == Fitness::DiskStalled && self.needed_by.is_empty()
     }
 }

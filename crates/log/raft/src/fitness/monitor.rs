@@ -1,4 +1,4 @@
-//! How a node judges its own disk and links. Pure.
+//! How a node judges its own disk and links, and the [results](super::results) of its work. Pure.
 //!
 //! Holds: a delay is a fault only in comparison with the peers, so a cluster that is slow everywhere has no slow node. A
 //! node whose fault keeps returning waits ever longer before it is fit again.
@@ -7,31 +7,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_storage::WritePace;
-use thalweg_types::{Backoff, NodeId};
+use thalweg_storage::{ReadPace, WritePace};
+use thalweg_types::NodeId;
 use tokio::time::Instant;
 
 use super::Declared;
+use super::absences::Absences;
 use super::condition::{Condition, Fitness};
-use super::recent::{Delays, SUSTAINED_FOR, Streaks, lower_median};
+use super::recent::{Delays, Recovery, SUSTAINED_FOR, Streaks, lower_median};
+use super::results::{Commits, ReadFault, Reads};
 
 /// The time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A delay is a fault if it is this many times that of the peers.
-const SLOWER_FACTOR: u32 = 4;
+pub(super) const SLOWER_FACTOR: u32 = 4;
 /// A shorter write or round trip is never a fault.
-const SLOW_FROM: Duration = Duration::from_millis(100);
+pub(super) const SLOW_FROM: Duration = Duration::from_millis(100);
 /// A write that has taken this long is measured although it is not complete.
 const OVERDUE_FROM: Duration = Duration::from_secs(1);
-/// The disk is stalled if a write has taken this long in so many consecutive samples.
-const STALLED_FROM: Duration = Duration::from_secs(3);
-const STALLED_SAMPLES: u32 = 4;
+/// The disk is stalled if a write or a read has taken this long in so many consecutive samples.
+pub(super) const STALLED_FROM: Duration = Duration::from_secs(3);
+pub(super) const STALLED_SAMPLES: u32 = 4;
 /// Three seconds. When a node dies or starts, its peers notice that up to two seconds apart.
 const BROKEN_LINK_SAMPLES: u32 = 12;
-/// How long a node is [`Fitness::Recovering`] after its first fault, and after repeated ones.
-const RECOVERY: Backoff = Backoff::new(Duration::from_secs(15), Duration::from_secs(8 * 60));
-/// After a node has been fit for this long, its next fault counts as the first.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// A peer that answers pings.
 #[derive(Clone, Debug, Default)]
@@ -41,18 +39,26 @@ pub(crate) struct PeerLink {
     pub(crate) age: Duration,
     /// `None` for a node of an earlier release.
     pub(crate) condition: Option<Arc<Condition>>,
+    /// Whether the peer receives this node's entries late.
+    pub(crate) lags: bool,
 }
 
 /// What a node measures at one moment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sample {
     pub(super) pace: WritePace,
+    pub(super) reads: ReadPace,
+    /// Whether a failed read is being repeated, and has no result yet.
+    pub(super) repeats_read: bool,
+    /// The median wait for a commit in the busy shards that this node leads with a fit majority.
+    pub(super) commit_delay: Option<Duration>,
+    pub(super) proposed_bytes: u64,
     pub(super) is_full: bool,
     pub(super) peers: BTreeMap<NodeId, PeerLink>,
     pub(super) declared: Declared,
 }
 
-/// What a node has found wrong with its disk and its links.
+/// What a node has found wrong with its disk, its links and its work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// How long the log has had writes to do without completing any.
@@ -61,16 +67,22 @@ pub struct Findings {
     pub is_disk_stalled: bool,
     /// Writes take much longer than on the peers.
     pub is_disk_slow: bool,
+    /// Why reads from the disk do not return records.
+    pub read_fault: Option<ReadFault>,
+    /// The shards that this node leads, or has led last, commit much more slowly than those of its peers.
+    pub are_commits_slow: bool,
     /// The nearest peer is much farther from this node than the peers are from each other.
     pub is_distant: bool,
     /// Running nodes that are not connected with this node in both directions, unless they are cut off themselves.
     pub broken_links: BTreeSet<NodeId>,
     /// Nodes that answer this node, but cannot call it. A leader there cannot replicate to this node.
     pub one_way_peers: BTreeSet<NodeId>,
+    /// Nodes that have disappeared repeatedly, and get no leaders yet.
+    pub unsteady_peers: BTreeSet<NodeId>,
 }
 
 /// The memory between samples.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Monitor {
     me: NodeId,
     writes: Delays,
@@ -78,34 +90,34 @@ pub(super) struct Monitor {
     stalled_samples: u32,
     broken_links: Streaks,
     one_way_peers: Streaks,
-    relapses: u32,
-    recovering_until: Option<Instant>,
+    reads: Reads,
+    commits: Commits,
+    absences: Absences,
+    recovery: Recovery,
+    disk_failed_since: Option<Instant>,
     pub(super) findings: Findings,
 }
 
 impl Monitor {
     pub(super) fn new(me: NodeId) -> Monitor {
-        Monitor {
-            me,
-            writes: Delays::default(),
-            round_trips: Delays::default(),
-            stalled_samples: 0,
-            broken_links: Streaks::default(),
-            one_way_peers: Streaks::default(),
-            relapses: 0,
-            recovering_until: None,
-            findings: Findings::default(),
-        }
+        Monitor { me, ..Monitor::default() }
     }
 
     /// Adds a sample, and returns what the node publishes until the next one.
     pub(super) fn assess(&mut self, sample: &Sample, now: Instant) -> Condition {
         self.examine_disk(sample, now);
         self.examine_links(sample, now);
-        let found = &self.findings;
-        let is_port_closed = sample.conditions().any(|(_, peer)| peer.closed_ports.contains(&self.me.0));
+        let found = &mut self.findings;
+        found.read_fault = self.reads.examine(sample, now);
+        found.are_commits_slow = self.commits.examine(self.me, sample, now);
+        found.unsteady_peers = self.absences.unsteady(sample, now);
+        let has_disk_failed = found.is_disk_stalled || found.read_fault.is_some();
+        self.disk_failed_since = has_disk_failed.then(|| self.disk_failed_since.unwrap_or(now));
+        let is_port_closed = sample.declared.refuses_connections
+            || sample.conditions().any(|(_, peer)| peer.closed_ports.contains(&self.me.0));
         let faults = [
-            (found.is_disk_slow || found.is_distant, Fitness::Slow),
+            (found.is_disk_slow || found.is_distant || found.are_commits_slow, Fitness::Slow),
+            (found.read_fault.is_some(), Fitness::OldRecordsUnreadable),
             (sample.declared.rejects_clients, Fitness::RejectsClients),
             (!found.broken_links.is_empty() || is_port_closed, Fitness::PartlyUnreachable),
             (sample.is_full, Fitness::DiskFull),
@@ -113,17 +125,30 @@ impl Monitor {
             (found.is_disk_stalled, Fitness::DiskStalled),
         ];
         let worst = faults.into_iter().filter_map(|(applies, fitness)| applies.then_some(fitness)).max();
+        let without_fault = if self.recovery.note(worst.is_some(), now) { Fitness::Recovering } else { Fitness::Fit };
         let Declared { unfit_replicas, closed_ports, .. } = &sample.declared;
+        let ms = |delay: Duration| delay.as_millis() as u64;
         Condition {
-            fitness: self.with_recovery(worst, now).into(),
+            fitness: worst.unwrap_or(without_fault).into(),
             unfit_replicas: unfit_replicas.iter().map(|(group, fitness)| (group.0, i32::from(*fitness))).collect(),
             reached: sample.peers.keys().map(|node| node.0).collect(),
             closed_ports: closed_ports.iter().map(|node| node.0).collect(),
             room_bytes: sample.declared.room_bytes,
-            slowest_write_ms: self.writes.peak().map(|delay| delay.as_millis() as u64),
-            typical_write_ms: self.writes.typical().map(|delay| delay.as_millis() as u64),
-            round_trip_ms: self.round_trips.typical().max(sample.nearest_peer()).map(|delay| delay.as_millis() as u64),
+            slowest_write_ms: self.writes.peak().map(ms),
+            typical_write_ms: self.writes.typical().map(ms),
+            round_trip_ms: self.round_trips.typical().max(sample.nearest_peer()).map(ms),
+            needed_by: Vec::new(),
+            link_counts: sample.link_counts(self.me),
+            slowest_read_ms: self.reads.delays.peak().map(ms),
+            typical_commit_ms: self.commits.typical(now).map(ms),
+            lagging: sample.peers.iter().filter(|(_, peer)| peer.lags).map(|(node, _)| node.0).collect(),
+            disk_failed_ms: self.disk_failed_since.map(|since| ms(now - since)),
         }
+    }
+
+    /// Whether the next sample may find the disk stalled.
+    pub(super) fn may_stall(&self) -> bool {
+        self.stalled_samples > 0
     }
 
     /// Under overload, disks take turns at being the slowest. So this disk must also be worse than the others at their worst.
@@ -157,17 +182,6 @@ impl Monitor {
         let one_way = sample.conditions().filter(|(_, peer)| !peer.reaches(self.me)).map(|(node, _)| node);
         found.one_way_peers = self.one_way_peers.lasting(one_way, BROKEN_LINK_SAMPLES);
     }
-
-    fn with_recovery(&mut self, fault: Option<Fitness>, now: Instant) -> Fitness {
-        let is_recovering = self.recovering_until.is_some_and(|until| now < until);
-        let Some(fault) = fault else { return if is_recovering { Fitness::Recovering } else { Fitness::Fit } };
-        if !is_recovering {
-            let is_relapse = self.recovering_until.is_some_and(|until| now < until + FORGIVEN_AFTER);
-            self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
-        }
-        self.recovering_until = Some(now + RECOVERY.pause(self.relapses));
-        fault
-    }
 }
 
 /// A node that was slow stays so until it has drawn level with its peers, so that their spikes do not clear the finding.
@@ -177,7 +191,7 @@ fn is_slow(own: &Delays, of_peers: Option<Duration>, was_slow: bool) -> bool {
 }
 
 impl Sample {
-    fn conditions(&self) -> impl Iterator<Item = (NodeId, &Condition)> {
+    pub(super) fn conditions(&self) -> impl Iterator<Item = (NodeId, &Condition)> {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.condition.as_deref()?)))
     }
 
@@ -185,7 +199,7 @@ impl Sample {
         self.peers.values().map(|peer| peer.round_trip).min()
     }
 
-    fn of_peers(&self, delay_ms: impl Fn(&Condition) -> Option<u64>) -> Option<Duration> {
+    pub(super) fn of_peers(&self, delay_ms: impl Fn(&Condition) -> Option<u64>) -> Option<Duration> {
         lower_median(self.conditions().filter_map(|(_, peer)| delay_ms(peer)).map(Duration::from_millis))
     }
 
@@ -195,16 +209,32 @@ impl Sample {
         self.peers.contains_key(&peer) && reaches(peer, other) != Some(false) && reaches(other, peer) != Some(false)
     }
 
-    /// If only one end of a broken link is linked with a majority, the other end alone is at fault.
+    fn own_link_count(&self, me: NodeId) -> usize {
+        self.peers.keys().filter(|peer| self.is_linked(**peer, me)).count()
+    }
+
+    fn link_counts(&self, me: NodeId) -> BTreeMap<u64, u64> {
+        let of_peers = self.conditions().filter_map(|(node, peer)| Some((node.0, *peer.link_counts.get(&node.0)?)));
+        of_peers.chain([(me.0, self.own_link_count(me) as u64)]).collect()
+    }
+
+    /// With how many nodes another one is linked. This node cannot see its links to others that it does not reach either,
+    /// such as those within a zone that is cut off from this one, so it relies on the count that its peers pass on.
+    fn link_count_of(&self, node: NodeId) -> usize {
+        let witnesses = self.conditions().filter(|(peer, _)| self.is_linked(*peer, node)).count();
+        let passed_on = self.conditions().filter_map(|(_, peer)| peer.link_counts.get(&node.0)).min();
+        witnesses.max(passed_on.map_or(0, |count| *count as usize))
+    }
+
+    /// If only one end of a broken link is in a minority, that end alone is at fault.
     fn broken_links(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
         let seen = self.conditions().flat_map(|(_, peer)| peer.reached.iter().copied().map(NodeId));
         let alive = BTreeSet::from_iter(seen.chain(self.peers.keys().copied()).chain([me]));
         let count = alive.len();
-        let is_in_minority = 2 * (self.peers.keys().filter(|peer| self.is_linked(**peer, me)).count() + 1) <= count;
-        alive.into_iter().filter(move |node| *node != me && !self.is_linked(*node, me)).filter(move |node| {
-            let witnesses = self.conditions().filter(|(peer, _)| self.is_linked(*peer, *node)).count();
-            is_in_minority || 2 * (witnesses + 1) > count
-        })
+        let is_minority = move |links: usize| 2 * (links + 1) < count;
+        let is_in_minority = is_minority(self.own_link_count(me));
+        let unlinked = alive.into_iter().filter(move |node| *node != me && !self.is_linked(*node, me));
+        unlinked.filter(move |node| is_in_minority || !is_minority(self.link_count_of(*node)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Monitors that exchange their conditions, as the nodes of a cluster do.
 
 use proptest::prelude::*;
+use thalweg_types::GroupId;
 
 use super::Fitness::*;
 use super::*;
@@ -29,6 +30,7 @@ impl Cluster {
                     round_trip: ms(1),
                     age: ms(1),
                     condition: Some(Arc::clone(condition)),
+                    lags: false,
                 };
                 let peers = (0..).map(NodeId).zip(self.conditions.iter().map(link)).filter(|(peer, _)| peer.0 != id);
                 let mut sample = Sample { peers: peers.collect(), ..Sample::default() };
@@ -83,7 +85,8 @@ fn reports_from_before_a_common_delay_make_no_node_distant() {
     let before = cluster.conditions.clone();
     let busy = |_, sample: &mut Sample, age| {
         for (peer, link) in &mut sample.peers {
-            *link = PeerLink { round_trip: ms(900), age, condition: Some(before[peer.0 as usize].clone()) };
+            *link =
+                PeerLink { round_trip: ms(900), age, condition: Some(before[peer.0 as usize].clone()), lags: false };
         }
     };
     assert_eq!(cluster.run(8, busy), [Fit; 3]);
@@ -143,6 +146,88 @@ fn each_relapse_doubles_the_recovery_until_the_node_has_been_fit_for_long() {
         assert_eq!(cluster.run(1, |id, sample, _| sample.is_full = id == 0)[0], DiskFull);
         assert_eq!(cluster.run(recovery - 1, |_, _, _| ())[0], Recovering);
         assert_eq!(cluster.run(fit_for, |_, _, _| ())[0], Fit);
+    }
+}
+
+/// Node `n` is in zone `n % 3`.
+fn zones_apart(id: u64, sample: &mut Sample, _: Duration) {
+    sample.peers.retain(|peer, _| id % 3 + peer.0 % 3 != 1);
+}
+
+#[test]
+fn only_the_zone_that_reaches_both_others_stays_fit() {
+    for nodes in 3..=9 {
+        let expected = Vec::from_iter((0..nodes).map(|id| if id % 3 == 2 { Fit } else { PartlyUnreachable }));
+        assert_eq!(Cluster::of(nodes).run(4, zones_apart), expected);
+    }
+}
+
+#[test]
+fn reads_that_fail_or_hang_are_a_fault_unless_those_of_all_nodes_hang() {
+    let failing = |id, sample: &mut Sample, _| sample.reads.failed = (id == 0).then_some((GroupId(1), 7));
+    assert_eq!(Cluster::of(3).run(1, failing), [Fit; 3]);
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.run(12, failing), [OldRecordsUnreadable, Fit, Fit]);
+    assert_eq!(cluster.conditions[0].disk_failed_ms, Some(10_000));
+    let hanging =
+        |nodes| move |id, sample: &mut Sample, waiting| sample.reads.waiting = waiting * u32::from(id < nodes);
+    assert_eq!(Cluster::of(3).run(4, hanging(1)), [OldRecordsUnreadable, Fit, Fit]);
+    assert_eq!(Cluster::of(3).run(60, hanging(3)), [Fit; 3]);
+}
+
+/// The wait for a commit on each node; `None` on a node that leads no busy shard.
+fn committing(delays_ms: [Option<u64>; 3]) -> impl Fn(u64, &mut Sample, Duration) {
+    move |id, sample, _| sample.commit_delay = delays_ms[id as usize].map(ms)
+}
+
+#[test]
+fn a_node_whose_shards_commit_slowly_is_slow_until_it_can_follow() {
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.run(6, committing([Some(3_000), Some(0), Some(0)])), [Slow, Fit, Fit]);
+    let lagging = |_, sample: &mut Sample, _| sample.peers.iter_mut().for_each(|(peer, link)| link.lags = peer.0 == 0);
+    assert_eq!(cluster.run(600, lagging), [Slow, Fit, Fit]);
+    assert_eq!(cluster.run(16, |_, _, _| ()), [Fit; 3]);
+}
+
+#[test]
+fn overload_makes_no_node_slow() {
+    assert_eq!(Cluster::of(3).run(60, committing([Some(3_000), Some(2_000), Some(900)])), [Fit; 3]);
+    let hot_shard = committing([Some(3_000), Some(0), None]);
+    let busy = |id, sample: &mut Sample, elapsed| {
+        hot_shard(id, sample, elapsed);
+        sample.proposed_bytes = if id == 0 { 5_000_000 } else { 0 };
+    };
+    assert_eq!(Cluster::of(3).run(60, busy), [Fit; 3]);
+    let slow_disks = |id, sample: &mut Sample, elapsed| {
+        hot_shard(id, sample, elapsed);
+        sample.pace.slowest = Some(ms(200));
+    };
+    assert_eq!(Cluster::of(3).run(60, slow_disks), [Fit; 3]);
+}
+
+#[test]
+fn a_shard_that_is_slow_under_every_leader_is_not_passed_around() {
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.run(6, committing([Some(3_000), None, None])), [Slow, Fit, Fit]);
+    assert_eq!(cluster.run(300, committing([None, Some(3_000), None])), [Fit; 3]);
+}
+
+#[test]
+fn a_node_that_keeps_disappearing_waits_ever_longer_for_leaders() {
+    let mut cluster = Cluster::of(3);
+    let gone = [(0, 1), (0, 2), (1, 0), (2, 0)];
+    for wait in [0, 15, 30, 60] {
+        cluster.run(5, cut(&gone));
+        let mut waited = 0;
+        while {
+            cluster.run(1, |_, _, _| ());
+            !cluster.monitors[1].findings.unsteady_peers.is_empty()
+        } {
+            assert_eq!(cluster.monitors[1].findings.unsteady_peers, [NodeId(0)].into());
+            assert!(cluster.monitors[0].findings.unsteady_peers.is_empty(), "its peers have not disappeared");
+            waited += 1;
+        }
+        assert_eq!(waited, wait);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use thalweg_types::NodeId;
+use thalweg_types::{Backoff, NodeId};
 use tokio::time::Instant;
 
 /// How long a measurement is remembered.
@@ -11,6 +11,10 @@ const MEMORY: Duration = Duration::from_secs(15);
 /// A delay is sustained if it has lasted this long, and for this many measurements.
 pub(super) const SUSTAINED_FOR: Duration = Duration::from_secs(5);
 const SUSTAINED_SAMPLES: usize = 5;
+/// How long a node gets no leaders after its first fault, and after repeated ones.
+const RECOVERY: Backoff = Backoff::new(Duration::from_secs(15), Duration::from_secs(8 * 60));
+/// After a node has been fit for this long, its next fault counts as the first.
+pub(super) const FORGIVEN_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// The recent measurements of one delay, the newest first.
 #[derive(Debug, Default)]
@@ -60,5 +64,30 @@ impl Streaks {
     pub(super) fn lasting(&mut self, suspects: impl Iterator<Item = NodeId>, samples: u32) -> BTreeSet<NodeId> {
         self.0 = suspects.map(|node| (node, self.0.get(&node).map_or(1, |count| count.saturating_add(1)))).collect();
         self.0.iter().filter(|(_, count)| **count >= samples).map(|(node, _)| *node).collect()
+    }
+}
+
+/// The wait after a node's faults, which doubles with each relapse.
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    relapses: u32,
+    until: Option<Instant>,
+}
+
+impl Recovery {
+    /// Adds a sample, and returns whether the node has a fault or is waiting after one.
+    pub(super) fn note(&mut self, has_fault: bool, now: Instant) -> bool {
+        if has_fault && !self.lasts(now) {
+            let is_relapse = self.until.is_some_and(|until| now < until + FORGIVEN_AFTER);
+            self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
+        }
+        if has_fault {
+            self.until = Some(now + RECOVERY.pause(self.relapses));
+        }
+        self.lasts(now)
+    }
+
+    fn lasts(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
     }
 }

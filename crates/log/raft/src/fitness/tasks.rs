@@ -1,18 +1,20 @@
 //! The two tasks of a node: one publishes its condition, and one hands over the groups that it is unfit to lead.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
+use thalweg_types::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::condition::{Condition, Fitness};
 use super::monitor::{Monitor, SAMPLE_INTERVAL, Sample};
+use super::results::ReadFault;
+use super::sampler::Sampler;
 use crate::Group;
 use crate::election::failover;
 use crate::groups::Registry;
-use crate::groups::node::NodeContext;
 
 /// A group is handed over if that is due in two rounds that are this far apart. In between, the peers report whether they
 /// have the same fault, and a disk that a compaction has filled for a moment has space again.
@@ -22,40 +24,63 @@ const HANDOVERS_MAX: usize = 128;
 
 pub(crate) async fn publish_condition(registry: Weak<Registry>) {
     let Some(mut monitor) = registry.upgrade().map(|registry| Monitor::new(registry.node.id)) else { return };
+    let (mut sampler, mut partly_suspended) = (Sampler::default(), BTreeMap::new());
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let Some(registry) = registry.upgrade() else { return };
         let own = &registry.node.fitness;
+        let mut sample = sampler.sample(&registry);
+        let needed_by = if monitor.may_stall() { groups_in_need(&registry) } else { Vec::new() };
         own.condition.send_modify(|published| {
-            let condition = monitor.assess(&sample(&registry.node), Instant::now());
+            // Read under this lock, so that the announcement of a stop is not overwritten.
+            sample.declared = own.declared.lock().clone();
+            let mut condition = monitor.assess(&sample, Instant::now());
             if condition.fitness != published.fitness {
                 tracing::info!("this node {}", condition.fitness());
+            }
+            if monitor.findings.is_disk_stalled {
+                condition.needed_by.clone_from(&needed_by);
             }
             *published = Arc::new(condition);
         });
         let found = &monitor.findings;
         let before = std::mem::replace(&mut *own.findings.lock(), found.clone());
-        if found.is_disk_stalled != before.is_disk_stalled {
+        let stall = found.is_disk_stalled.then_some(needed_by);
+        if *own.stall.borrow() != stall {
             // The peers elect other leaders meanwhile, so a leader that resumes has to be confirmed.
             for group in registry.all() {
                 group.replica().majority.note_loss();
                 group.replica().activity.wake();
             }
-            own.is_stalled.send_replace(found.is_disk_stalled);
+            own.stall.send_replace(stall);
         }
+        let reads_hang = found.read_fault == Some(ReadFault::Hanging);
+        own.reads_hang.send_if_modified(|known| std::mem::replace(known, reads_hang) != reads_hang);
         for peer in found.one_way_peers.difference(&before.one_way_peers) {
             registry.all().iter().for_each(|group| failover::on_peer_down(group, *peer));
         }
+        partly_suspended = follow_suspensions(&registry, &sample, &partly_suspended);
     }
 }
 
-fn sample(node: &NodeContext) -> Sample {
-    Sample {
-        pace: node.log.take_write_pace(),
-        is_full: node.is_full(),
-        peers: node.peers.links(),
-        declared: node.fitness.declared.lock().clone(),
+fn groups_in_need(registry: &Registry) -> Vec<u64> {
+    let needs_this_node = |group: &&Group| group.replica().core.is_needed(Fitness::DiskStalled);
+    registry.all().iter().filter(needs_this_node).map(|group| group.id().0).collect()
+}
+
+/// A stalled peer that some groups need stays up, so the other groups learn here that its replicas are down. Returns the
+/// groups that need each such peer.
+fn follow_suspensions(
+    registry: &Registry,
+    sample: &Sample,
+    before: &BTreeMap<NodeId, Vec<u64>>,
+) -> BTreeMap<NodeId, Vec<u64>> {
+    let needed = Vec::from_iter(sample.conditions().filter(|(_, peer)| !peer.needed_by.is_empty()));
+    for (node, peer) in needed.iter().filter(|(node, peer)| before.get(node) != Some(&peer.needed_by)) {
+        let groups = registry.all();
+        groups.iter().filter(|group| peer.suspends(group.id())).for_each(|group| failover::on_peer_down(group, *node));
     }
+    needed.into_iter().map(|(node, peer)| (node, peer.needed_by.clone())).collect()
 }
 
 pub(crate) async fn hand_over_while_unfit(registry: Weak<Registry>) {

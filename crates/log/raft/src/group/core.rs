@@ -92,7 +92,7 @@ impl RaftCore {
 
     /// Whether this node does not reach a majority of the voters.
     pub(crate) fn lacks_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
-        let up = |voter: &&NodeId| **voter == self.node.id || self.node.peers.is_up(**voter);
+        let up = |voter: &&NodeId| **voter == self.node.id || self.is_up(**voter);
         voters.iter().filter(up).count() * 2 <= voters.len()
     }
 

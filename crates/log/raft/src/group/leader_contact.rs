@@ -64,8 +64,7 @@ impl LeaderContact {
         let last_message = self.last_message.lock().1;
         let was_down = self.down_at.lock().is_some_and(|down_at| down_at >= last_message);
         let is_in_contact = || !was_down && (!self.activity.is_awake() || last_message.elapsed() < silence_max);
-        let node = &self.core.node;
-        leader.is_some_and(|leader| leader == node.id || (node.peers.is_up(leader) && is_in_contact()))
+        leader.is_some_and(|leader| leader == self.core.node.id || (self.core.is_up(leader) && is_in_contact()))
     }
 
     /// Whether the leader of `term` has sent something after `since`.

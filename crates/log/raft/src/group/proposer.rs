@@ -3,6 +3,7 @@
 //! Holds: a full disk refuses records before they reach openraft, which would stop the group for good.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use openraft::impls::ProgressResponder;
 use thalweg_storage::GroupLog;
@@ -74,6 +75,7 @@ impl Proposer {
     async fn queue_in_order(&self, payload: Payload, term: Option<u64>) -> Result<Proposal, ProposeError> {
         self.prepare_to_propose().await?;
         self.activity.note_proposal();
+        self.core.node.fitness.proposed_bytes.fetch_add(payload.body.len() as u64, Relaxed);
         let (responder, receiver) = ProgressResponder::complete_only();
         let write = self.core.raft().write(payload).responder(responder);
         let queued = match term {

@@ -47,7 +47,7 @@ async fn publish_status(group: Weak<GroupReplica>) {
     let mut applied_term = replica.applier.applied_term();
     let mut contact_term = replica.leader.newest_term.subscribe();
     let mut missing = replica.repairer.missing();
-    let mut is_stalled = replica.core.node.fitness.is_stalled.subscribe();
+    let mut stall = replica.core.node.fitness.stall.subscribe();
     drop(replica);
     loop {
         let published = without_contact_time(&metrics.borrow_and_update());
@@ -90,7 +90,7 @@ async fn publish_status(group: Weak<GroupReplica>) {
             changed = applied_term.changed() => if changed.is_err() { return },
             changed = contact_term.changed() => if changed.is_err() { return },
             changed = missing.changed() => if changed.is_err() { return },
-            changed = is_stalled.changed() => if changed.is_err() { return },
+            changed = stall.changed() => if changed.is_err() { return },
         }
     }
 }

@@ -124,7 +124,7 @@ async fn put_to_sleep(core: &RaftCore, activity: &Activity, applier: &Applier) {
         return;
     }
     let followers = members.nodes().map(|(node, ())| NodeId(*node)).filter(|node| *node != core.node.id);
-    let up: Vec<NodeId> = followers.filter(|node| core.node.peers.is_up(*node)).collect();
+    let up: Vec<NodeId> = followers.filter(|node| core.is_up(*node)).collect();
     let ask = |node| core.node.peers.ask(node, Request::Hibernate(core.id, metrics.current_term, last));
     let answers = futures::future::join_all(up.iter().map(|node| ask(*node))).await;
     let agreed = answers.iter().all(|answer| matches!(answer, Ok(Reply::Yes)));

@@ -56,6 +56,8 @@ async fn outage() -> Outage {
         stored = put(&group).await;
     }
     groups.node_log().flush().unwrap();
+    // This keeps the node from handing over because of its fitness, as if no voter were fitter.
+    groups.announce_stop();
     store.fail_reads(true);
     is_late.store(false, Ordering::Relaxed);
     Outage { groups, group, store, received, stored }

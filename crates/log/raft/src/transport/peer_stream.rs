@@ -38,6 +38,7 @@ pub(crate) const EXCHANGE: &str = "/thalweg.raft.v1.RaftTransport/Exchange";
 
 struct PendingCall {
     reply: oneshot::Sender<Reply>,
+    queued_at: Instant,
     _bytes: OwnedSemaphorePermit,
 }
 
@@ -137,7 +138,11 @@ impl PeerStream {
         // Nothing below awaits. A caller that is cancelled before this point leaves nothing behind. If it
         // is cancelled later, the reply removes its entry.
         let (sender, receiver) = oneshot::channel();
-        stream.pending.lock().as_mut()?.insert(number, PendingCall { reply: sender, _bytes: permit });
+        stream
+            .pending
+            .lock()
+            .as_mut()?
+            .insert(number, PendingCall { reply: sender, queued_at: Instant::now(), _bytes: permit });
         slot.send(frame);
         Some(receiver)
     }
@@ -151,6 +156,14 @@ impl PeerStream {
     /// Whether calls are waiting, and no reply has arrived after `since`.
     pub(super) fn is_unanswered_since(&self, since: Instant) -> bool {
         self.budget.available_permits() < self.budget_bytes && !self.has_reply_since(since)
+    }
+
+    /// How long the oldest call has been waiting for its reply.
+    pub(super) fn longest_wait(&self) -> Duration {
+        let stream = self.stream.lock().clone();
+        let oldest =
+            stream.and_then(|stream| stream.pending.lock().as_ref()?.values().map(|call| call.queued_at).min());
+        oldest.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     /// Closes the stream for good.

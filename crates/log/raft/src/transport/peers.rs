@@ -3,7 +3,7 @@
 //! A peer is *up* while its control stream is open and its pings are answered. It is *down* when the
 //! stream breaks (its process has ended), or when a ping stays unanswered for longer than [`PingTimeout`]
 //! allows (the machine is halted or cut off). A peer that reports a stalled disk is down too, because it can
-//! neither vote nor store entries.
+//! neither vote nor store entries, unless some group has no majority without it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::Options;
 use crate::adapter::codec::TypeConfig;
-use crate::fitness::condition::{Condition, Fitness};
+use crate::fitness::condition::Condition;
 use crate::fitness::monitor::PeerLink;
 use crate::timing::{BUSY_TIMER_DELAY, RPC_TIMEOUT};
 
@@ -56,6 +56,8 @@ const LATE_RETRIES_MAX: u32 = 4;
 const PINGS_MISSED: u32 = 2;
 /// Maximum bytes of unanswered requests on one stream to another node, over all groups.
 const PEER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// A peer lags if entries have waited this long for its reply.
+const LAGGING_FROM: Duration = Duration::from_millis(500);
 /// Makes a ping fill the largest packets, even with jumbo frames.
 const PING_PADDING_BYTES: usize = 9_000;
 
@@ -192,8 +194,12 @@ impl Peers {
 
     /// The peers that answer pings, including those with a stalled disk.
     pub(crate) fn links(&self) -> BTreeMap<NodeId, PeerLink> {
-        let aged = |(link, at): &(PeerLink, Instant)| PeerLink { age: link.age + at.elapsed(), ..link.clone() };
-        self.links.read().iter().map(|(node, link)| (*node, aged(link))).collect()
+        let peers = self.peers.read();
+        let lags = |peer: &Peer| peer.catch_up.user_count() > 0 || peer.data.longest_wait() >= LAGGING_FROM;
+        let present = |(node, (link, at)): (&NodeId, &(PeerLink, Instant))| {
+            (*node, PeerLink { age: link.age + at.elapsed(), lags: peers.get(node).is_some_and(lags), ..link.clone() })
+        };
+        self.links.read().iter().map(present).collect()
     }
 
     /// The condition of a peer that answers pings, unless its release reports none.
@@ -202,7 +208,16 @@ impl Peers {
     }
 
     fn is_stalled(&self, node: NodeId) -> bool {
-        self.condition(node).is_some_and(|condition| condition.fitness() == Fitness::DiskStalled)
+        self.condition(node).is_some_and(|condition| condition.suspends_all())
+    }
+
+    /// Whether a peer has suspended its replica of a group.
+    pub(crate) fn suspends(&self, node: NodeId, group: GroupId) -> bool {
+        let links = self.links.read();
+        links
+            .get(&node)
+            .and_then(|(link, _)| link.condition.as_ref())
+            .is_some_and(|condition| condition.suspends(group))
     }
 
     /// Notes that a group may continue from this node's log, although these nodes cannot prove theirs.
@@ -374,8 +389,14 @@ impl Peers {
             Reply::Alive(answer) => (None, Some(answer)),
             _ => (None, None),
         };
-        self.links.write().insert(node, (PeerLink { round_trip, age: round_trip, condition }, Instant::now()));
+        self.links
+            .write()
+            .insert(node, (PeerLink { round_trip, age: round_trip, condition, lags: false }, Instant::now()));
         if let Some(PingAnswer { now, disk_full, durable_block }) = answer {
+            // An answer that was held up, for example while this process was frozen, would show a clock that is behind.
+            let is_late = round_trip > self.options.timing.ping_timeout;
+            let earlier = is_late.then(|| self.times().into_iter().find(|(peer, _)| *peer == node)).flatten();
+            let now = earlier.map_or(UnixMillis(now.0 + round_trip.as_millis() as u64 / 2), |(_, time)| time);
             let mut reports = self.reports.write();
             // A node that has just started does not report the block yet.
             let durable_block = durable_block.or(reports.get(&node).and_then(|last| last.durable_block));
@@ -413,7 +434,7 @@ impl Peers {
         request: Request,
     ) -> Result<oneshot::Receiver<Reply>, CallError> {
         // Requests that wait for the peer's disk would pile up there, until it reads no more pings.
-        if self.is_stalled(to) && !matches!(request, Request::Ping | Request::Fetch(..)) {
+        if self.suspends(to, request.group()) && !matches!(request, Request::Ping | Request::Fetch(..)) {
             return Err(CallError::NotConnected);
         }
         let peer_stream = self.peers.read().get(&to).map(|peer| match kind {

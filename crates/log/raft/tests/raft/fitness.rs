@@ -70,3 +70,27 @@ async fn a_leader_with_a_stalled_disk_is_replaced_and_catches_up_when_the_disk_r
     assert_eq!(in_time(bodies(&groups[0], last)).await, ["before", "during", "after"]);
     assert_ne!(cluster.node(2).groups.fitness(NodeId(1), GroupId(1)), Fitness::Fit, "it gets no leaders yet");
 }
+
+/// Node 3 is stopped. The first group then needs the stalled node, and the second has a majority without it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_replica_is_suspended_only_if_its_group_has_a_majority_without_it() {
+    let mut cluster = Cluster::start(4).await;
+    let mut needing = led_by_first(&cluster, 1).await;
+    needing[0].transfer_leader(NodeId(2)).await.unwrap();
+    let sparing = cluster.open_all(2, &[1, 2, 4]).await;
+    let last = put(&leader_of(&sparing).await, "before").await;
+    in_time(bodies(&sparing[0], last)).await;
+    leader_of(&sparing).await.transfer_leader(NodeId(1)).await.unwrap();
+    leader_of(&sparing[..1]).await;
+    let leader = leader_of(&needing[1..2]).await;
+    in_time(bodies(&needing[0], put(&leader, "moved").await)).await;
+    needing.pop();
+    drop(cluster.kill(3).await);
+    let (_resume, stalled) = std::sync::mpsc::channel::<()>();
+    cluster.node(1).log.group(GroupId(9)).save_vote(vec![7].into(), Box::new(move |_| _ = stalled.recv()));
+
+    until(|| cluster.node(2).groups.fitness(NodeId(1), GroupId(1)) == Fitness::DiskStalled).await;
+    in_time(put(&leader_of(&sparing[1..]).await, "after")).await;
+    leader.read_barrier().await.expect("the stalled replica confirms its leader");
+    assert!(cluster.node(2).groups.disk_failure(NodeId(1)).is_some());
+}

@@ -1,0 +1,93 @@
+//! Judges a node by the results of its work, whatever their cause: whether its reads return and its shards commit. Pure.
+//!
+//! Holds: a node whose shards are slow because it does much work, or because the disks of its peers are slow too, has no
+//! fault. Another leader would fare no better.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use thalweg_storage::ReadPace;
+use thalweg_types::NodeId;
+use tokio::time::Instant;
+
+use super::monitor::{SLOW_FROM, SLOWER_FACTOR, STALLED_FROM, STALLED_SAMPLES, Sample};
+use super::recent::{Delays, FORGIVEN_AFTER, SUSTAINED_FOR};
+
+/// Reads fail if one has failed in so many consecutive samples, which is two seconds.
+const FAILING_SAMPLES: u32 = 8;
+/// A quicker commit is never a fault.
+const SLOW_COMMIT_FROM: Duration = Duration::from_millis(750);
+/// A node whose shards accept this much is busy, not slow.
+const BUSY_BYTES_PER_S: u64 = 8_000_000;
+
+/// Why records cannot be read from the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFault {
+    /// The disk reports errors.
+    Failing,
+    /// A read does not return, while those of the peers do.
+    Hanging,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    pub(super) delays: Delays,
+    failing_samples: u32,
+    hanging_samples: u32,
+}
+
+impl Reads {
+    pub(super) fn examine(&mut self, sample: &Sample, now: Instant) -> Option<ReadFault> {
+        let ReadPace { slowest, waiting, failed } = sample.reads;
+        self.delays.record(slowest.max((!waiting.is_zero()).then_some(waiting)), now);
+        let is_unusual = sample.conditions().next().is_some()
+            && waiting >= SLOWER_FACTOR * sample.of_peers(|peer| peer.slowest_read_ms).unwrap_or_default();
+        let hangs = waiting >= STALLED_FROM && (is_unusual || self.hanging_samples >= STALLED_SAMPLES);
+        self.hanging_samples = if hangs { self.hanging_samples.saturating_add(1) } else { 0 };
+        self.failing_samples = match failed {
+            Some(_) => self.failing_samples.saturating_add(1),
+            // The failed read is being repeated.
+            None if sample.repeats_read => self.failing_samples,
+            None => 0,
+        };
+        let failing = (self.failing_samples >= FAILING_SAMPLES).then_some(ReadFault::Failing);
+        (self.hanging_samples >= STALLED_SAMPLES).then_some(ReadFault::Hanging).or(failing)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    delays: Delays,
+    /// The bytes that were proposed in each recent sample, the newest first.
+    proposed: VecDeque<(Instant, u64)>,
+    last_typical: Option<(Instant, Duration)>,
+    are_slow: bool,
+}
+
+impl Commits {
+    /// Returns whether the shards of this node commit much more slowly than those of its peers.
+    pub(super) fn examine(&mut self, me: NodeId, sample: &Sample, now: Instant) -> bool {
+        self.delays.record(sample.commit_delay, now);
+        if sample.commit_delay.is_some() {
+            self.last_typical = self.delays.typical().map(|typical| (now, typical));
+        }
+        self.proposed.push_front((now, sample.proposed_bytes));
+        self.proposed.retain(|(at, _)| now - *at < SUSTAINED_FOR);
+        let bytes: u64 = self.proposed.iter().map(|(_, bytes)| bytes).sum();
+        let is_overload = bytes >= BUSY_BYTES_PER_S * SUSTAINED_FOR.as_secs()
+            || sample.of_peers(|peer| peer.typical_write_ms) >= Some(SLOW_FROM);
+        let limit =
+            SLOW_COMMIT_FROM.max(SLOWER_FACTOR * sample.of_peers(|peer| peer.typical_commit_ms).unwrap_or_default());
+        let is_slow = sample.commit_delay.is_some() && self.delays.sustained() > Some(limit) && !is_overload;
+        // Once it has handed over, the node commits nothing. If it cannot even follow, it could not lead either.
+        let lags = sample.conditions().any(|(_, peer)| peer.lagging.contains(&me.0));
+        let is_unproven = sample.commit_delay.is_none() && self.delays.sustained() > Some(limit);
+        self.are_slow = is_slow || (self.are_slow && (lags || is_unproven));
+        self.are_slow
+    }
+
+    /// What the peers compare their commits with. It outlasts a handover, so that a slow shard is not passed around.
+    pub(super) fn typical(&self, now: Instant) -> Option<Duration> {
+        self.last_typical.filter(|(at, _)| now < *at + FORGIVEN_AFTER).map(|(_, typical)| typical)
+    }
+}
