@@ -1,14 +1,18 @@
 //! The partitions of topics, for the nodes that serve Kafka's clients and for backups.
 //!
-//! Every call goes to the leader of a shard, unless it names a node.
+//! Every call goes to the leader of a shard, unless it names a node. Records that the leader cannot read come from a follower.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thalweg_catalog::{Shard, Stream};
 use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::errors::Reason;
 use thalweg_proto::v1;
 use thalweg_types::{Partition, PartitionRange, ShardId, StreamName};
+use tokio::sync::Notify;
 
 use crate::transport::call::ask_line_at;
 use crate::transport::leader_call::{ask_leader, at_leader, shard_of};
@@ -66,7 +70,51 @@ impl Client {
 impl PartitionCalls {
     /// Reads the batches with the next records of some partitions.
     pub async fn read(&self, request: v1::ReadPartitionsRequest) -> Result<v1::ReadPartitionsResponse, CallError> {
-        at_leader!(self, shard_of(request.shard), partitions.read_partitions, request)
+        let (attempts, failed) = (AtomicU32::new(0), Notify::new());
+        let at_leader = ask_leader(&self.client, &self.stream, shard_of(request.shard), self.timeout, |_, line| {
+            if attempts.fetch_add(1, Relaxed) == 1 {
+                failed.notify_one();
+            }
+            let request = request.clone();
+            async move { stub::partitions(line).read_partitions(request).await }
+        });
+        let after_failure = async {
+            failed.notified().await;
+            self.read_from_followers(&request).await
+        };
+        let error = tokio::select! {
+            biased;
+            answer = at_leader => match answer {
+                Err(error) if error.reason() == Some(Reason::CorruptData) => error,
+                answer => return answer,
+            },
+            Some(answer) = after_failure => return Ok(answer),
+        };
+        self.read_from_followers(&request).await.ok_or(error)
+    }
+
+    /// The leader only confirms how far a follower must have applied the log, for which it needs no disk.
+    fn read_from_followers<'a>(
+        &'a self,
+        request: &'a v1::ReadPartitionsRequest,
+    ) -> BoxFuture<'a, Option<v1::ReadPartitionsResponse>> {
+        let shard = shard_of(request.shard);
+        Box::pin(async move {
+            request.partitions.first()?;
+            let confirmation = v1::ReadPartitionsRequest { shard: request.shard, ..Default::default() };
+            let follower_index =
+                at_leader!(self, shard, partitions.read_partitions, confirmation).ok()?.confirmed_index;
+            let image = self.client.routing(&self.stream).image()?;
+            let is_follower =
+                |node: &String| image.has_replica_at(shard, node) && image.leader_address(shard) != Some(node);
+            for follower in image.candidates(shard).into_iter().filter(is_follower) {
+                let request = v1::ReadPartitionsRequest { follower_index: Some(follower_index?), ..request.clone() };
+                if let Ok(answer) = self.read_at(&follower, request).await {
+                    return Some(answer);
+                }
+            }
+            None
+        })
     }
 
     /// As [`read`](Self::read), with one attempt at one node.

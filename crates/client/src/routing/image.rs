@@ -171,7 +171,8 @@ impl Image {
         self.shard(shard).is_some_and(|known| 2 * self.live_replicas(shard).count() <= known.replicas.len())
     }
 
-    /// The nodes to ask about a shard, in this order: its leader, its replicas, all others.
+    /// The nodes to ask about a shard, in this order: its leader, its replicas, all others. Nodes that are out of contact
+    /// come last, because a call to a silent machine ends only with its timeout.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {
         let replicas = self.shards.get(&shard).map_or(&[][..], |shard| &shard.replicas);
         let replicas = replicas.iter().filter_map(|node| self.address(*node));
@@ -182,6 +183,8 @@ impl Image {
                 candidates.push(address.to_owned());
             }
         }
+        let is_connected = |address: &str| self.zones.keys().any(|node| self.address(*node) == Some(address));
+        candidates.sort_by_cached_key(|address| self.hints.get(&shard) != Some(address) && !is_connected(address));
         candidates
     }
 
