@@ -26,6 +26,7 @@ pub(crate) fn shard(id: u32, range: HashRange, parents: &[u32], closed: bool) ->
         leader_term: 1,
         wanted_replicas: None,
         present_replicas: Vec::new(),
+        lacks_quorum: None,
     }
 }
 

@@ -98,7 +98,7 @@ pub trait ClusterView: Send + Sync {
 }
 
 fn has_quorum(cluster: &dyn ClusterView, shard: &Shard) -> bool {
-    2 * shard.replicas.iter().filter(|node| cluster.is_up(**node)).count() > shard.replicas.len()
+    shard.has_quorum(|node| cluster.is_up(node))
 }
 
 pub(crate) fn broker_id(node: NodeId) -> BrokerId {

@@ -206,6 +206,7 @@ mod tests {
             present_replica_count: None,
             problems: Vec::new(),
             is_excluded: false,
+            dependent_shards: 0,
         }
     }
 

@@ -35,6 +35,10 @@ const RESERVE_SEGMENTS_MIN: u64 = 4;
 pub(crate) const REBUILD_HINT: &str = "If all of this node's shards have replicas on other nodes, start it with \
                                        THALWEG_REBUILD_DAMAGED_STORE=true to rebuild its data from those replicas";
 
+/// Why a disk with free bytes is full, and the remedy.
+pub(crate) const NO_INODES: &str = "its file system has no inodes left. Remove other files from it (`df -i` shows the \
+                                    use), or enlarge it";
+
 /// Refuses sizes with which the log would never take a record, because the whole disk is smaller than its
 /// reserve and one segment. A node that has data may start all the same: it still votes, and serves what it has.
 pub(crate) fn check_sizes(config: &Config) -> Result<(), StartError> {
@@ -68,6 +72,8 @@ pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
     let (shown, held) = (dir.display(), existing.display());
     let why = if !existing.is_dir() {
         format!("{held} is not a directory: specify a different --data-dir")
+    } else if RealDisk.lacks_inodes(existing) {
+        NO_INODES.to_owned()
     } else if let Err(error) = tempfile::tempfile_in(existing) {
         // The file had no name, so nothing is left of it.
         format!(

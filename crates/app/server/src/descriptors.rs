@@ -23,7 +23,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -118,25 +117,42 @@ impl DescriptorShare {
     }
 }
 
-/// Number of refused connections, and when they were last logged.
+/// The connections that the ports of a node have refused. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Refusals(Arc<(AtomicU64, Mutex<Option<Instant>>)>);
+pub(crate) struct Refusals(Arc<Mutex<Refused>>);
+
+#[derive(Debug, Default)]
+struct Refused {
+    count: u64,
+    logged_at: Option<Instant>,
+    /// Since when every connection of a client was refused.
+    clients_since: Option<Instant>,
+}
 
 impl Refusals {
     /// Counts a refused connection.
     pub(crate) fn note(&self, why: &'static str) {
-        let (count, told) = &*self.0;
-        let refused = count.fetch_add(1, Relaxed) + 1;
-        let mut told = told.lock();
-        if told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            *told = Some(Instant::now());
-            tracing::warn!(refused, open_files_max = open_files_max(), why, "refusing new connections");
+        let mut refused = self.0.lock();
+        refused.count += 1;
+        if refused.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            refused.logged_at = Some(Instant::now());
+            tracing::warn!(refused = refused.count, open_files_max = open_files_max(), why, "refusing new connections");
         }
     }
 
     /// Number of refused connections since the start.
     pub(crate) fn count(&self) -> u64 {
-        self.0.0.load(Relaxed)
+        self.0.lock().count
+    }
+
+    fn note_client(&self, is_admitted: bool) {
+        let since = &mut self.0.lock().clients_since;
+        *since = if is_admitted { None } else { since.or(Some(Instant::now())) };
+    }
+
+    /// How long every new connection of a client has been refused.
+    pub(crate) fn clients_refused_for(&self) -> Duration {
+        self.0.lock().clients_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 
@@ -203,6 +219,7 @@ impl Port {
                 Err(error) => {
                     tracing::debug!(%error, "a connection was not accepted");
                     self.refusals.note("accepting a connection failed");
+                    self.note_admission(false);
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -214,8 +231,10 @@ impl Port {
                 self.short.notify_one();
             }
             let is_beyond = descriptor >= end;
+            let has_room = !is_beyond && reserve.is_none_or(|reserve| reserve.clients.open() < CLIENTS_MAX);
+            self.note_admission(has_room);
             match reserve {
-                Some(reserve) if is_beyond || reserve.clients.open() >= CLIENTS_MAX => {
+                Some(reserve) if !has_room => {
                     if reserve.connections.try_send((socket, from)).is_err() {
                         self.refusals.note(TOO_MANY_FILES);
                     }
@@ -226,6 +245,12 @@ impl Port {
                 }
                 _ => return (socket, from),
             }
+        }
+    }
+
+    fn note_admission(&self, is_admitted: bool) {
+        if self.share == DescriptorShare::Clients {
+            self.refusals.note_client(is_admitted);
         }
     }
 

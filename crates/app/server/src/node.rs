@@ -159,11 +159,6 @@ impl Node {
         );
         core.add_task(tokio::spawn(outages));
         core.add_task(tokio::spawn(withdrawn::watch(core.groups().clone(), core.controller().problems())));
-        core.add_task(tokio::spawn(fitness::watch(
-            core.groups().clone(),
-            core.checks().clone(),
-            core.controller().problems(),
-        )));
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
@@ -243,9 +238,14 @@ impl Node {
         self.core.controller().restart_due().await;
     }
 
-    /// Ends the node in order: transfers leaders, answers open requests, ends calls, closes the log.
+    /// Ends the node in order: transfers leaders, answers open requests, ends calls, closes the log. It does not wait for a
+    /// disk that stays stalled, because an exit without a shutdown loses no acknowledged record.
     pub async fn shutdown(self) {
-        self.core.shutdown().await;
+        let groups = self.core.groups().clone();
+        tokio::select! {
+            () = self.core.shutdown() => {}
+            () = fitness::stalled_for_good(groups) => tracing::error!("the disk is stalled; exiting without closing the log"),
+        }
     }
 
     /// Ends the node without transferring leaders, for a cluster that ends as a whole.

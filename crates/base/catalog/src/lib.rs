@@ -153,3 +153,4 @@ pub use streams::stream::{Durability, Loading, Scaling, Stream, StreamStatus};
 pub use streams::tiered::{LostObject, RetentionGrace, StreamTiering, TieredStreamChange};
 pub use streams::topic::{OFFSET_GAP_MAX, ShardOffsets, TopicShard};
 pub use streams::traffic::{Heat, Traffic};
+pub use utc::Utc;

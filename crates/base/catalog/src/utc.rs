@@ -5,7 +5,7 @@ use std::fmt;
 use thalweg_types::UnixMillis;
 
 /// Displays a time as RFC 3339 in UTC.
-pub(crate) struct Utc(pub(crate) UnixMillis);
+pub struct Utc(pub UnixMillis);
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -116,6 +116,8 @@ pub struct ShardDescription {
     pub wanted_replicas: Option<u32>,
     /// Nodes with a present replica, if the answer has them.
     pub present_replicas: Vec<NodeId>,
+    /// Whether too few of its nodes are connected for a quorum. `None` from nodes of earlier versions, and in a routing image.
+    pub lacks_quorum: Option<bool>,
 }
 
 impl ShardDescription {
@@ -148,6 +150,7 @@ impl TryFrom<v1::Shard> for ShardDescription {
             leader_term: wire.leader_term,
             wanted_replicas: (wire.wanted_replicas > 0).then_some(wire.wanted_replicas),
             present_replicas: wire.present_replicas.into_iter().map(NodeId).collect(),
+            lacks_quorum: wire.lacks_quorum,
         })
     }
 }
@@ -222,6 +225,8 @@ pub struct NodeDescription {
     pub problems: Vec<String>,
     /// Whether a recovery has excluded it.
     pub is_excluded: bool,
+    /// Shards of three or more replicas that would lose their quorum if it stopped now. The controller counts as one.
+    pub dependent_shards: u32,
 }
 
 impl From<v1::Node> for NodeDescription {
@@ -240,6 +245,7 @@ impl From<v1::Node> for NodeDescription {
             present_replica_count: wire.present_replica_count,
             problems: wire.problems,
             is_excluded: wire.is_excluded,
+            dependent_shards: wire.dependent_shards,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use thalweg_catalog::placement::VOTERS_MIN;
 use thalweg_proto::v1::DescribeBalancingRequest;
 pub use thalweg_proto::v1::{DescribeBalancingResponse as Balancing, NodeDisk, ReplicaMove, UpdateBalancingRequest};
 

@@ -86,12 +86,15 @@ impl ClusterImage {
         self.leaders.get(&group).map(|leader| leader.node)
     }
 
+    /// Whether enough nodes of a shard are connected to the controller for a quorum.
+    pub fn has_quorum(&self, shard: &Shard) -> bool {
+        shard.has_quorum(|node| self.connected.contains(&node))
+    }
+
     /// Whether the controller knows that a shard has no leader or no quorum.
     pub fn is_unavailable(&self, shard: &Shard) -> bool {
-        let has_quorum =
-            |voters: &[NodeId]| 2 * voters.iter().filter(|node| self.connected.contains(node)).count() > voters.len();
         let is_led = self.leader(shard.group).is_some_and(|leader| self.connected.contains(&leader));
-        self.controller_leader.is_some() && !(is_led && (has_quorum(&shard.replicas) || has_quorum(&shard.previous)))
+        self.controller_leader.is_some() && !(is_led && self.has_quorum(shard))
     }
 
     /// Whether a recovery may need an outdated replica of a group: at least half of its shard's replicas are not present.
@@ -105,6 +108,10 @@ impl ClusterImage {
     /// `reached` from here may only have yet to connect to a new leader of the controller.
     pub(crate) fn lost_majorities(&self, reached: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
         let mut counts: BTreeMap<NodeId, (u32, BTreeSet<NodeId>)> = BTreeMap::new();
+        if self.catalog.nodes().all(|node| self.connected.contains(&node.id) || self.catalog.replicas_on(node.id) == 0)
+        {
+            return BTreeMap::new();
+        }
         for (_, shard) in self.catalog.shards().filter(|(stream, _)| stream.is_recoverable()) {
             let absent = || shard.hosts().filter(|host| !self.connected.contains(host) && !reached.contains(host));
             if absent().next().is_some() && self.lacks_majority(shard, absent().count()) {
@@ -129,7 +136,7 @@ impl ClusterImage {
 
     /// While a shard moves, a connected host may be a learner, whose vote does not count.
     fn lacks_majority(&self, shard: &Shard, absent_hosts: usize) -> bool {
-        let following = self.followers.as_ref().and_then(|all| all.get(&shard.group)).map_or(0, |nodes| nodes.len());
+        let following = Presence::new(self, &self.connected).nodes(shard).count();
         let lacks_voters = !shard.settled && 2 * following <= shard.replicas.len();
         let is_led = self.controller_leader.is_some();
         is_led && 2 * absent_hosts >= shard.hosts().count() && (self.is_unavailable(shard) || lacks_voters)

@@ -66,7 +66,7 @@ pub use membership::past::OwnRun;
 pub use options::{Advertised, Options};
 pub use problems::{DetailedProblem, Problem, Problems, Severity, Topic};
 pub use profiles::NodeProfile;
-pub use replicas::{Presence, ReplicaCounts};
+pub use replicas::{Dependents, Presence, ReplicaCounts};
 pub use saved_catalog::{CatalogStore, MemoryCatalogStore, load_catalog};
 pub use services::backup::{BackupApi, EarlierBackupCheck};
 pub use services::cluster::ClusterApi;

@@ -59,6 +59,12 @@ impl Problem {
         Problem(peer::Problem { topic: topic.into(), is_warning, text, tenant: Some(tenant), ..Default::default() })
     }
 
+    /// Whether the node's replicas cannot be relied on for a quorum. Those at both ends of a broken link are up to date, but
+    /// could not form one with each other.
+    pub(crate) fn impairs_replicas(&self) -> bool {
+        !self.0.is_warning && matches!(Topic::try_from(self.0.topic), Ok(Topic::Disk | Topic::Link))
+    }
+
     fn severity(&self) -> Severity {
         if self.0.is_warning { Severity::Warning } else { Severity::Error }
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_catalog::{Shard, Stream, StreamStatus};
 use thalweg_types::NodeId;
 
-use crate::ClusterImage;
+use crate::{ClusterImage, Problem};
 
 /// Which replicas are present at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +78,41 @@ impl<'i> Presence<'i> {
     }
 }
 
+/// What would lose its quorum if a node stopped now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Dependents {
+    /// The number of shards. The controller counts as one.
+    pub shards: u32,
+    /// The nodes whose replicas of those shards could not take over.
+    pub lacking: BTreeSet<NodeId>,
+}
+
+impl Presence<'_> {
+    /// The nodes that must not stop now, because shards or the controller have no quorum without them. A group of fewer than
+    /// three never has, so it holds up no stop.
+    pub fn dependents(self) -> BTreeMap<NodeId, Dependents> {
+        let faulty = self.image.problems.iter().filter(|(_, problems)| problems.iter().any(Problem::impairs_replicas));
+        let faulty = BTreeSet::from_iter(faulty.map(|(node, _)| *node));
+        let mut dependents: BTreeMap<NodeId, Dependents> = BTreeMap::new();
+        let mut note = |voters: &[NodeId], present: Vec<NodeId>| {
+            let able = Vec::from_iter(present.iter().filter(|node| !faulty.contains(node)));
+            if voters.len() >= 3 && able.len() <= voters.len() / 2 + 1 && 2 * present.len() > voters.len() {
+                for node in &able {
+                    let of_node = dependents.entry(**node).or_default();
+                    of_node.shards += 1;
+                    of_node.lacking.extend(voters.iter().filter(|voter| !able.contains(voter)));
+                }
+            }
+        };
+        let voters = self.image.catalog.controller_voters();
+        note(voters, voters.iter().copied().filter(|voter| self.is_alive(*voter)).collect());
+        for shard in self.image.catalog.streams().flat_map(|stream| counted(stream)) {
+            note(&shard.replicas, self.nodes(shard).collect());
+        }
+        dependents
+    }
+}
+
 /// A shard with fewer replicas than this is under-replicated.
 pub(crate) fn expected(stream: &Stream, fixed_nodes: Option<u32>) -> u32 {
     stream.replication.min(fixed_nodes.unwrap_or(u32::MAX))
@@ -130,6 +165,24 @@ mod tests {
         assert_eq!(counts(&behind, &[]), (3, 2, 1));
         let by_node = Presence::new(&behind, &BTreeSet::new()).by_node();
         assert_eq!(by_node, [(NodeId(1), 2), (NodeId(2), 1), (NodeId(3), 2)].into());
+    }
+
+    #[test]
+    fn a_node_may_stop_unless_a_quorum_of_a_shard_or_of_the_controller_needs_it() {
+        let needed = |image: &ClusterImage| -> Vec<(u64, u32)> {
+            let dependents = Presence::new(image, &BTreeSet::new()).dependents();
+            dependents.into_iter().map(|(node, dependents)| (node.0, dependents.shards)).collect()
+        };
+        assert_eq!(needed(&image(3)), []);
+        assert_eq!(needed(&image(1)), [], "a restart cannot wait for replicas that will never exist");
+        let mut behind = image(3);
+        let group = behind.catalog.shards().next().unwrap().1.group;
+        Arc::make_mut(behind.followers.as_mut().unwrap()).insert(group, [NodeId(1), NodeId(3)].into());
+        assert_eq!(needed(&behind), [(1, 1), (3, 1)]);
+        let problems = crate::Problems::default();
+        problems.set(crate::Topic::Disk, Some("the disk is stalled".to_owned()));
+        let stalled = problems.watch().borrow().values().flatten().cloned().collect();
+        assert_eq!(needed(&ClusterImage { problems: [(NodeId(3), stalled)].into(), ..image(3) }), [(1, 3), (2, 3)]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod events;
 mod extract;
 mod recover;
 mod remove;
+mod repairs;
 pub(crate) mod replicas;
 mod rolled_back;
 pub(crate) mod take_over;
@@ -44,6 +45,9 @@ pub(crate) enum AdminCommand {
     /// Show, pause or slow down the movement of replicas between nodes
     #[command(subcommand, aliases = ["balance", "rebalance"])]
     Balancing(balancing::BalancingCommand),
+    /// Pause the rebuilding of dead nodes' replicas for a planned outage, or resume it
+    #[command(subcommand)]
+    Repairs(repairs::RepairsCommand),
     /// Move all leaders and replicas off nodes without failed writes, and wait until that is done
     Drain(drain::DrainArgs),
     /// Remove a node permanently; its replicas are rebuilt on other nodes
@@ -144,6 +148,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
     match command {
         AdminCommand::Nodes(args) => nodes(args).await,
         AdminCommand::Balancing(command) => balancing::run(command).await,
+        AdminCommand::Repairs(command) => repairs::run(command).await,
         AdminCommand::Drain(args) => drain::run(args).await,
         AdminCommand::Remove(args) => remove::run(args).await,
         AdminCommand::Replicas(command) => replicas::run(command).await,
@@ -254,6 +259,7 @@ fn object(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancin
         "state": state(node.state),
         "connected": node.connected,
         "excluded": node.is_excluded,
+        "dependent_shards": node.dependent_shards,
         "zone": node.zone,
         "leaders": node.leader_count,
         "replicas": node.replica_count,
@@ -345,6 +351,7 @@ mod tests {
             present_replica_count: Some(present),
             problems: Vec::new(),
             is_excluded: false,
+            dependent_shards: 0,
         }
     }
 

@@ -50,6 +50,7 @@ fn description(id: u32) -> ShardDescription {
         leader_term: 0,
         wanted_replicas: None,
         present_replicas: Vec::new(),
+        lacks_quorum: None,
     }
 }
 

@@ -292,7 +292,8 @@ settings! {
     video_endpoint: Option<String> as "URL" = None, bound = "a URL without a path";
     /// Certificates for TLS, and which connections need it.
     tls: Option<TlsSettings> = None;
-    /// How long a node can be unreachable before the cluster declares it dead and rebuilds its replicas on other nodes.
+    /// How long a node can be unreachable, or have a stalled or unreadable disk, before the cluster declares it dead and
+    /// rebuilds its replicas on other nodes.
     #[serde(with = "duration::setting")]
     node_dead_after: Duration = Duration::from_secs(300), at_least = Duration::from_secs(1);
     /// How long you can roll back after an upgrade. Once all nodes have run the newer version for this long, the

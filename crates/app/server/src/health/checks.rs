@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, desired_replicas};
-use thalweg_controller::{ClusterImage, Filling, Leaderless, Membership, Problems};
+use thalweg_controller::{ClusterImage, Dependents, Filling, Leaderless, Membership, Presence, Problems};
 use thalweg_encryption::Keyring;
-use thalweg_raft::{Group, RaftGroups};
+use thalweg_raft::{Fitness, Group, RaftGroups};
 use thalweg_shard::ShardHost;
 use thalweg_storage::NodeLog;
 use thalweg_types::{GroupId, NodeId};
@@ -116,6 +116,20 @@ impl Checks {
     pub(crate) fn shards_without_leader(&self) -> usize {
         let reach = self.0.reach(&self.0.sources.image.borrow().clone());
         reach.shards - reach.led
+    }
+
+    /// What would lose its quorum if this node stopped now.
+    pub(crate) fn dependents(&self) -> Option<Dependents> {
+        let Sources { node, image, groups, .. } = &self.0.sources;
+        let image = image.borrow().clone();
+        let reached = groups.peers_up().borrow().iter().copied().chain([*node]).collect();
+        Presence::new(&image, &reached).dependents().remove(node)
+    }
+
+    /// Whether another node is connected to the controller, and is not shutting down.
+    pub(super) fn is_running(&self, node: NodeId) -> bool {
+        let is_stopping = self.0.sources.groups.fitness(node, GroupId::CONTROLLER) == Fitness::Stopping;
+        self.0.sources.image.borrow().connected.contains(&node) && !is_stopping
     }
 
     /// Why the controller has no leader; `None` while it has one.

@@ -4,7 +4,7 @@
 //! and [`disk`] notice problems before clients do, and [`outages`] reports why records are refused.
 //! [`crowding`] reports too many replicas, and clients that fill a shared pool. [`fitness`] reports slow disks and broken
 //! links, and [`isolation`] decides when clients are sent to other nodes. [`withdrawn`] reports lost records,
-//! and [`fenced`] the shards that need a recovery although their nodes run.
+//! and [`fenced`] the shards that need a recovery although their nodes run. [`stopping`] holds up a rollout.
 
 pub(crate) mod checks;
 pub(crate) mod crowding;
@@ -19,4 +19,5 @@ pub(crate) mod readiness;
 mod refill;
 mod roll_call;
 mod start_keys;
+pub(crate) mod stopping;
 pub(crate) mod withdrawn;

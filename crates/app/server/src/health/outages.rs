@@ -13,7 +13,7 @@ use thalweg_storage::{Health, NodeLog, Stats};
 use tokio::time::{Instant, sleep};
 
 use super::checks::Checks;
-use crate::data::REBUILD_HINT;
+use crate::data::{NO_INODES, REBUILD_HINT};
 use crate::wiring::rest_after;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 struct Sample {
     health: Health,
     can_trim_help: bool,
+    lacks_inodes: bool,
     store_refusal: Option<String>,
     store_damage: Option<String>,
     /// Counted only by the controller's leader, so that the cluster reports them once.
@@ -49,6 +50,7 @@ pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problem
         let sample = Sample {
             health,
             can_trim_help: can_trim_help(&log.stats()),
+            lacks_inodes: log.lacks_inodes(),
             store_refusal,
             store_damage: log.store_damage(),
             shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
@@ -92,6 +94,9 @@ fn refusal(sample: &Sample) -> Option<String> {
     };
     match &sample.health {
         Health::Ok => None,
+        Health::DiskFull { .. } if sample.lacks_inodes => {
+            Some(format!("the disk is full, so this node accepts no records: {NO_INODES}"))
+        }
         Health::DiskFull { need_bytes, .. } => Some(format!(
             "the disk is full, so this node accepts no records: free space is below the reserve of {}. Enlarge the \
              disk, or {remedy}",
@@ -132,6 +137,7 @@ mod tests {
     const WELL: Sample = Sample {
         health: Health::Ok,
         can_trim_help: true,
+        lacks_inodes: false,
         store_refusal: None,
         store_damage: None,
         shards_without_leader: 0,

@@ -102,7 +102,7 @@ impl Reach {
             let is_led = leader.is_some_and(|leader| answers(leader).unwrap_or_else(|| leads(shard.group)));
             reach.shards += 1;
             reach.led += usize::from(is_led);
-            reach.lost += usize::from(!is_led && controller && !are_most_in(&image.connected, shard.hosts()));
+            reach.lost += usize::from(!is_led && controller && !image.has_quorum(shard));
         }
         let is_expected = |node: NodeId, state| match controller {
             true => image.connected.contains(&node),
@@ -127,13 +127,6 @@ impl Reach {
     fn has_most_nodes(&self) -> bool {
         2 * self.nodes_up > self.nodes
     }
-}
-
-/// Whether most of the `nodes` are among those `alive`.
-fn are_most_in(alive: &BTreeSet<NodeId>, nodes: impl Iterator<Item = NodeId>) -> bool {
-    let (mut count, mut living) = (0, 0);
-    nodes.for_each(|node| (count, living) = (count + 1, living + usize::from(alive.contains(&node))));
-    2 * living > count
 }
 
 /// Whether a node has contact with its cluster, or since when it has not.

@@ -11,6 +11,7 @@ use crate::access::grpc_access::{GrpcAccess, NodeKeyCheck};
 use crate::core::Core;
 use crate::descriptors::{DescriptorShare, Port, Refusals};
 use crate::health::disk;
+use crate::health::fitness;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::zones::ZoneMetrics;
 use crate::metrics::{self, Sources};
@@ -45,6 +46,8 @@ pub(super) fn start(
     core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
     let connections = Connections::new(memory.clone()).closed_during(core.checks().isolation());
     let refusals = Refusals::default();
+    let (groups, checks, problems) = (core.groups().clone(), core.checks().clone(), core.controller().problems());
+    core.add_task(tokio::spawn(fitness::watch(groups, checks, core.agreed_clock(), refusals.clone(), problems)));
     let disk_seconds_left = tokio::sync::watch::Sender::new(f64::INFINITY);
     let port = |listener, share| Port::new(listener, share, refusals.clone());
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());

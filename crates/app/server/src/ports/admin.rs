@@ -2,7 +2,8 @@
 //!
 //! `/livez` only checks that the process answers. `/readyz` reports whether this node can serve clients,
 //! by the rule in [`crate::health::readiness`], once its name leads to it. The health of the cluster is a metric and never a condition of
-//! readiness: otherwise one lost node would take all others out of service.
+//! readiness: otherwise one lost node would take all others out of service. `/stoppable` reports whether a quorum depends on
+//! this node, and `/prestop` waits while that holds up a rollout.
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::descriptors::Port;
 use crate::health::checks::Checks;
+use crate::health::stopping;
 use crate::metrics;
 use crate::ports::public::{self, Connections};
 use crate::ports::wrong_port::OtherPort;
@@ -51,6 +53,8 @@ pub(crate) async fn serve(
         .layer(middleware::from_fn_with_state(admin.clone(), guard))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(move |admin: State<Admin>| async move { (revision, readyz(admin).await) }))
+        .route("/stoppable", get(stoppable))
+        .route("/prestop", get(|admin: State<Admin>| async move { stopping::hold(&admin.checks).await }))
         .with_state(admin)
         .layer(middleware::from_fn_with_state(other_port, turn_away));
     public::serve(port, connections, router, None, None, stop).await;
@@ -104,6 +108,7 @@ async fn index(State(admin): State<Admin>, method: Method, uri: Uri, headers: He
         .text(&format!("This is the admin port of one node. The node is {state}."))
         .link("/livez", "whether the process is responding")
         .link("/readyz", "whether the node is ready, or what it is waiting for")
+        .link("/stoppable", "whether the node can stop without costing a shard its quorum")
         .link("/metrics", "metrics in Prometheus format")
         .text("Clients connect to the public port, which is 4567 by default.");
     page.into_response(if uri.path() == "/" { StatusCode::OK } else { StatusCode::NOT_FOUND })
@@ -116,6 +121,13 @@ async fn readyz(State(admin): State<Admin>) -> impl IntoResponse {
     match admin.checks.ready() {
         Ok(()) => (StatusCode::OK, format!("ready\n{}", admin.checks.problems())),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n{}", admin.checks.problems())),
+    }
+}
+
+async fn stoppable(State(admin): State<Admin>) -> impl IntoResponse {
+    match admin.checks.dependents() {
+        None => (StatusCode::OK, "stoppable\n".to_owned()),
+        Some(dependents) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", stopping::refusal(&dependents))),
     }
 }
 

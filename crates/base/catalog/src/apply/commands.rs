@@ -173,6 +173,9 @@ impl Command {
             Command::SetPartitions { stream, .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Partitions(stream)),
             Command::FinishPartitions { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::EndScaling { .. } => (FIRST, CatalogGrowth::Nothing),
+            Command::UpdateMovement(patch) if !patch.repairs_paused_until.keeps() => {
+                (FeatureLevel::PAUSED_REPAIRS, CatalogGrowth::Nothing)
+            }
             Command::UpdateMovement(_) => (FeatureLevel::BALANCING, CatalogGrowth::Nothing),
             Command::SetReplicas { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::ReplicasSettled { .. } => (FIRST, CatalogGrowth::Nothing),

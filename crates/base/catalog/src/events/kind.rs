@@ -333,7 +333,9 @@ impl EventKind {
                     None => "unlimited".to_owned(),
                     Some(rate) => format!("{rate} bytes per second"),
                 };
-                format!("balancing is {state}, and the catch-up rate is {rate}")
+                let repairs =
+                    movement.repairs_paused_until.map(|until| format!("; repairs are paused until {}", Utc(until)));
+                format!("balancing is {state}, and the catch-up rate is {rate}{}", repairs.unwrap_or_default())
             }
             EventKind::QuotaSet { name } => format!("quota {name} set"),
             EventKind::QuotaDeleted { name } => format!("quota {name} deleted"),

@@ -113,6 +113,9 @@ impl FeatureLevel {
     /// A recovery continues shards while the controller lives, and sets unknown replicas aside.
     pub const RECOVERY: FeatureLevel = FeatureLevel(7);
 
+    /// An operator can pause repairs.
+    pub const PAUSED_REPAIRS: FeatureLevel = FeatureLevel(7);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(7);
 

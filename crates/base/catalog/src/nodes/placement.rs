@@ -104,25 +104,52 @@ pub fn zone_use(catalog: &Catalog, members: &[NodeId], zone: &str) -> usize {
     members.iter().filter_map(|id| catalog.node(*id)).filter(|node| node.zone == zone).count()
 }
 
+/// A controller that has had this many voters never has fewer, because it would not survive the loss of one.
+pub const VOTERS_MIN: usize = 3;
+
 /// The wanted voters of the controller: `wanted` of them (3 or 5), or fewer in a small cluster, but
 /// always an odd number. Active voters stay. Dead and draining ones are replaced by active nodes that
 /// `may_join`, spread over zones. Voters without a replacement stay, because fewer voters would not be
-/// safer.
+/// safer, unless drains leave fewer nodes than there are voters.
 pub fn controller_voters(catalog: &Catalog, wanted: usize, may_join: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
     let keeps = |id: &NodeId| catalog.node(*id).is_none_or(|node| !node.should_be_left());
-    let (mut voters, left): (Vec<NodeId>, Vec<NodeId>) = catalog.controller_voters().iter().partition(|id| keeps(id));
+    let present = catalog.controller_voters();
+    let (mut voters, mut left): (Vec<NodeId>, Vec<NodeId>) = present.iter().partition(|id| keeps(id));
     let fit: Vec<&Node> =
         catalog.active_nodes().filter(|node| voters.contains(&node.id) || may_join(node.id)).collect();
-    let reachable = fit.len().min(wanted);
-    let odd = reachable.saturating_sub(1) / 2 * 2 + 1;
-    let size = odd.max(catalog.controller_voters().len());
+    let odd = |count: usize| count.saturating_sub(1) / 2 * 2 + 1;
+    let is_staying = |node: &&Node| matches!(node.state, NodeState::Active | NodeState::Dead { draining: false, .. });
+    let unregistered = present.iter().filter(|id| catalog.node(**id).is_none()).count();
+    let staying = catalog.nodes().filter(is_staying).count() + unregistered;
+    let kept = if staying < present.len() { odd(staying).max(VOTERS_MIN).min(present.len()) } else { present.len() };
+    let size = odd(fit.len().min(wanted)).max(kept);
+    while voters.len() > size {
+        let crowding = |id: &NodeId| catalog.node(*id).map_or(0, |node| zone_use(catalog, &voters, &node.zone));
+        let surplus = voters.iter().copied().max_by_key(|id| (!may_join(*id), crowding(id), *id));
+        voters.retain(|id| Some(*id) != surplus);
+    }
     let none = NodeLoads::default();
     while voters.len() < size {
         let Some(node) = best_of(fit.iter().copied(), catalog, &voters, &none, 0) else { break };
         voters.push(node);
     }
+    if size < present.len() {
+        left.sort_by_key(|id| !may_join(*id));
+    }
     voters.extend(left.iter().take(size - voters.len()));
     voters
+}
+
+/// The voters of a controller that shrinks because a dead voter will not return, and has no replacement. A node that is only
+/// dead keeps its vote, so that an outage does not leave the controller smaller.
+pub fn fewer_voters_without(catalog: &Catalog, gone: NodeId, may_join: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
+    let mut drained = catalog.clone();
+    let node = drained.nodes.get_mut(&gone)?;
+    let NodeState::Dead { since, .. } = node.state else { return None };
+    node.state = NodeState::Dead { since, draining: true };
+    let present = catalog.controller_voters().len();
+    Some(controller_voters(&drained, present, may_join))
+        .filter(|voters| voters.len() < present && !voters.contains(&gone))
 }
 
 /// Mixes the bits of a number (splitmix64). So ties are broken evenly, and in the same way on every node.

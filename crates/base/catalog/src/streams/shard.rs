@@ -127,6 +127,13 @@ impl Shard {
         self.replicas.iter().chain(&self.previous).copied()
     }
 
+    /// Whether the nodes that are up can form a quorum. While the shard moves, the catalog does not know who votes, so a
+    /// majority of the wanted replicas or of the leaving ones suffices.
+    pub fn has_quorum(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let is_majority = |nodes: &[NodeId]| 2 * nodes.iter().filter(|node| is_up(**node)).count() > nodes.len();
+        is_majority(&self.replicas) || is_majority(&self.previous)
+    }
+
     /// Whether clients could write to it at `time`.
     pub fn was_open_at(&self, time: UnixMillis) -> bool {
         self.is_visible() && self.opened_at <= time && self.closed_at().is_none_or(|closed| closed > time)

@@ -77,6 +77,25 @@ fn controller_voters_grow_with_the_cluster_in_odd_numbers() {
 }
 
 #[test]
+fn controller_voters_shrink_with_drains_and_removals_but_not_with_an_outage() {
+    let mut catalog = cluster(&["a", "b", "c", "a", "b", "c", "a"]);
+    assert_eq!(settle_voters(&mut catalog, 5).len(), 5);
+    for (drained, voters) in [(7, 5), (6, 5), (5, 3), (4, 3), (3, 3)] {
+        change(&mut catalog, drained, NodeChange::Drain);
+        assert_eq!(settle_voters(&mut catalog, 5).len(), voters, "without node {drained}");
+    }
+    assert_eq!(settle_voters(&mut catalog, 5), [1, 2, 3]);
+
+    let mut catalog = cluster(&["a", "b", "c", "a", "b"]);
+    settle_voters(&mut catalog, 5);
+    change(&mut catalog, 2, NodeChange::MarkDead);
+    assert_eq!(settle_voters(&mut catalog, 5), [1, 2, 3, 4, 5]);
+    let mut fewer = placement::fewer_voters_without(&catalog, NodeId(2), |_| true).unwrap();
+    fewer.sort();
+    assert_eq!(fewer, ids(&[1, 3, 5]), "one in each zone");
+}
+
+#[test]
 fn a_lost_controller_voter_is_replaced_in_its_zone_and_kept_without_a_replacement() {
     let mut catalog = cluster(&["a", "b", "c"]);
     change(&mut catalog, 3, NodeChange::MarkDead);

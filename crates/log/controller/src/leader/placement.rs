@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use thalweg_catalog::{Catalog, Command, FeatureLevel, NodeState, Shard, Stream, StreamStatus, capacity};
 use thalweg_raft::Fitness;
-use thalweg_types::{GroupId, NodeId};
+use thalweg_types::{GroupId, NodeId, UnixMillis};
 
 use super::hub::ClusterView;
 use crate::planner::{self, Balancing, Disk, Layout, State, Transfer};
@@ -32,11 +32,13 @@ pub(crate) struct Snapshot<'a> {
     /// In ascending order.
     ids: Vec<NodeId>,
     nodes: Vec<planner::Node>,
+    repairs_resume_at: Option<UnixMillis>,
 }
 
 impl<'a> Snapshot<'a> {
     pub(crate) fn new(catalog: &'a Catalog, view: &'a ClusterView, fitness: FitnessOf<'a>) -> Snapshot<'a> {
-        let mut snapshot = Snapshot { catalog, view, fitness, ids: Vec::new(), nodes: Vec::new() };
+        let mut snapshot =
+            Snapshot { catalog, view, fitness, ids: Vec::new(), nodes: Vec::new(), repairs_resume_at: None };
         let mut zones = BTreeMap::new();
         for node in catalog.nodes() {
             let state = match node.state {
@@ -67,6 +69,18 @@ impl<'a> Snapshot<'a> {
         snapshot
     }
 
+    /// While repairs are paused, lets the planner take dead nodes for nodes that are only out of contact.
+    pub(crate) fn pausing_repairs(mut self, now: UnixMillis) -> Snapshot<'a> {
+        self.repairs_resume_at = self.catalog.movement().repairs_resume_at(now);
+        for (id, planned) in self.ids.iter().zip(&mut self.nodes).filter(|_| self.repairs_resume_at.is_some()) {
+            if self.catalog.node(*id).is_some_and(|node| matches!(node.state, NodeState::Dead { draining: false, .. }))
+            {
+                (planned.state, planned.is_connected) = (State::Active, false);
+            }
+        }
+        self
+    }
+
     /// Returns the repairs, drains and balancing moves that are due. With `with_leaders` it also balances the leaders.
     pub(crate) fn plan(&self, history: &MoveHistory, with_leaders: bool, seed: u64) -> (Vec<Command>, Findings) {
         let asks_fitness = with_leaders || self.nodes.iter().any(|node| node.state == State::Draining);
@@ -85,6 +99,7 @@ impl<'a> Snapshot<'a> {
         if waiting_for.is_none() && plan.changes.is_empty() && self.catalog.unsettled_shards().next().is_none() {
             obstacles.extend(self.unrelieved_disks());
         }
+        obstacles.extend(self.paused_repairs());
         let findings = Findings {
             waiting_for,
             obstacles,

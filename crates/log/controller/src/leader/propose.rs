@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, Command, FeatureLevel, NodeChange, Proposed, Refusal, RefusalKind,
+    Applied, Catalog, CatalogOperation, Command, FeatureLevel, NodeChange, Proposed, Refusal, RefusalKind, placement,
 };
 use thalweg_marks::{Branch, Point};
 use thalweg_proto::errors::{Reason, WireError};
@@ -221,13 +221,18 @@ fn plan(proposer: &Proposer, catalog: &Catalog, operation: &CatalogOperation) ->
 }
 
 /// If a node that is to be removed is out of contact, marks it dead at once. The operator has decided
-/// that it does not return, so its replicas are rebuilt elsewhere without waiting.
+/// that it does not return, so its replicas are rebuilt elsewhere without waiting, and the controller does without its vote.
 async fn give_up(proposer: &Proposer, gone: NodeId) -> Result<(), Unanswered> {
     let node = &proposer.node;
     let alive = node.replica.applied.borrow().node(gone).is_some_and(|known| known.is_alive());
     if alive && !proposer.hub.view().connected.contains(&gone) {
         let command = Command::ChangeNode { node: gone, change: NodeChange::MarkDead, now: node.now() };
         propose(proposer, &command).await?;
+    }
+    let catalog = node.replica.applied.borrow().clone();
+    let connected = proposer.hub.view().connected;
+    if let Some(voters) = placement::fewer_voters_without(&catalog, gone, |id| connected.contains(&id)) {
+        propose(proposer, &Command::SetControllerVoters { voters }).await?;
     }
     Ok(())
 }

@@ -40,7 +40,11 @@ pub(crate) struct RoundInput<'a> {
     pub(crate) view: &'a ClusterView,
     /// The voters of the controller's group. They differ from those of the catalog until a change is complete.
     pub(crate) present_voters: &'a BTreeSet<NodeId>,
+    /// The number of nodes that have formed the cluster, and were its first voters.
+    pub(crate) founders: usize,
     pub(crate) fitness: FitnessOf<'a>,
+    /// How long the disk of a node has been stalled or unreadable.
+    pub(crate) disk_failure: &'a dyn Fn(NodeId) -> Option<Duration>,
     pub(crate) moves: &'a MoveHistory,
     pub(crate) scope: &'a Scope,
     pub(crate) now: UnixMillis,
@@ -77,7 +81,7 @@ pub(crate) fn plan(input: &RoundInput<'_>) -> (Vec<Command>, Option<Findings>) {
     let has_reports = input.view.listening >= FIRST_REPORTS_TIMEOUT.min(input.node_dead_after);
     let mut findings = None;
     if settled.is_empty() && *input.scope == Scope::Everything && has_reports {
-        let (moves, found) = snapshot().plan(input.moves, input.balance, input.seed);
+        let (moves, found) = snapshot().pausing_repairs(input.now).plan(input.moves, input.balance, input.seed);
         commands.extend(moves);
         findings = Some(found);
     }
@@ -89,17 +93,24 @@ pub(crate) fn plan(input: &RoundInput<'_>) -> (Vec<Command>, Option<Findings>) {
     (commands, findings)
 }
 
-/// Marks nodes dead that have been out of contact for too long or were replaced, and alive again when they have
-/// returned. Removes replaced nodes that have nothing left.
+/// Marks nodes dead that have been out of contact or without a working disk for too long, or were replaced, and alive again
+/// when they have returned. Removes replaced nodes that have nothing left.
 fn liveness(input: &RoundInput<'_>) -> Vec<Command> {
+    // If most disks seem to fail, the cause is not the disks, and no node is better than another.
+    let members = || input.catalog.nodes().filter(|node| !node.is_gone());
+    let are_few = 2 * members().filter(|node| (input.disk_failure)(node.id).is_some()).count() < members().count();
     let change = |node: &Node| {
         let away = input.view.absence(node.id);
+        let disk_failure = (input.disk_failure)(node.id).filter(|_| are_few);
         match node.state {
             NodeState::Active | NodeState::Draining => {
-                let lost = away >= input.node_dead_after || (away >= REPLACED_AFTER && is_replaced(input, node));
+                let lost = away.max(disk_failure.unwrap_or_default()) >= input.node_dead_after
+                    || (away >= REPLACED_AFTER && is_replaced(input, node));
                 lost.then_some(NodeChange::MarkDead)
             }
-            NodeState::Dead { .. } => (away.is_zero() && !node.is_excluded).then_some(NodeChange::MarkAlive),
+            NodeState::Dead { .. } => {
+                (away.is_zero() && disk_failure.is_none() && !node.is_excluded).then_some(NodeChange::MarkAlive)
+            }
             NodeState::Removed => None,
         }
     };
@@ -249,9 +260,8 @@ fn controller_voters(input: &RoundInput<'_>) -> Option<Command> {
     let catalog = input.catalog;
     catalog.cluster()?;
     let wanted = if catalog.active_nodes().count() >= LARGE_CLUSTER { 5 } else { 3 };
-    let voters = placement::controller_voters(catalog, wanted.max(catalog.controller_voters().len()), |node| {
-        input.view.connected.contains(&node)
-    });
+    let wanted = wanted.max(input.founders).max(catalog.controller_voters().len());
+    let voters = placement::controller_voters(catalog, wanted, |node| input.view.connected.contains(&node));
     let voters = without_dead_newcomers(input, voters);
     let known = voters.iter().all(|voter| catalog.node(*voter).is_some());
     let is_healthy =

@@ -7,7 +7,7 @@ use thalweg_catalog::{Catalog, CatalogOperation, Edit, MovementPatch};
 use thalweg_proto::errors::{Reason, WireError, is_unknown_method, not_upgraded};
 use thalweg_proto::peer::ReadBalancingRequest;
 use thalweg_proto::v1::{DescribeBalancingResponse, MoveObstacle, UpdateBalancingRequest};
-use thalweg_types::NodeId;
+use thalweg_types::{NodeId, UnixMillis};
 
 use super::cluster::ClusterApi;
 use super::forward::{find_leader, must_be_member};
@@ -18,6 +18,8 @@ use crate::leader::propose::Proposer;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// With a lower rate, a replica would receive nothing for minutes.
 const CATCH_UP_BYTES_PER_S_MIN: u64 = 100_000;
+/// A pause that was forgotten must not leave shards without a spare replica for good.
+const REPAIR_PAUSE_MS_MAX: u64 = 7 * 86_400_000;
 
 /// `None` unless this node leads the controller.
 pub(super) fn describe_as_leader(proposer: &Proposer) -> Option<DescribeBalancingResponse> {
@@ -27,7 +29,9 @@ pub(super) fn describe_as_leader(proposer: &Proposer) -> Option<DescribeBalancin
     voters.insert(node.id());
     let catalog = node.replica.applied.borrow().clone();
     let fitness = |id, group| node.groups.fitness(id, group);
-    let mut description = Snapshot::new(&catalog, &proposer.hub.view(), &fitness).describe(&proposer.placement_status);
+    let view = proposer.hub.view();
+    let snapshot = Snapshot::new(&catalog, &view, &fitness).pausing_repairs(node.now());
+    let mut description = snapshot.describe(&proposer.placement_status);
     description.obstacles.extend(remaining_votes(&catalog, &voters));
     Some(description)
 }
@@ -84,7 +88,16 @@ impl ClusterApi {
                 return Err(WireError::new(Reason::InvalidArgument, text));
             }
         };
-        let patch = MovementPatch { balancing_paused: request.paused, catch_up_bytes_per_s };
+        let repairs_paused_until = match request.pause_repairs_ms {
+            None => Edit::Keep,
+            Some(0) => Edit::Clear,
+            Some(ms @ ..=REPAIR_PAUSE_MS_MAX) => Edit::Set(UnixMillis(self.node().now().0 + ms)),
+            Some(_) => {
+                let text = "repairs can be paused for at most 7 days: repeat the pause if the outage lasts longer";
+                return Err(WireError::new(Reason::InvalidArgument, text));
+            }
+        };
+        let patch = MovementPatch { balancing_paused: request.paused, catch_up_bytes_per_s, repairs_paused_until };
         self.mutator.mutate(CatalogOperation::UpdateMovement(patch), self.mutator.deadline()).await.map(drop)
     }
 }

@@ -75,6 +75,12 @@ impl ClusterApi {
                     return format!("node {node} is marked dead, but cannot be removed: {why}");
                 }
                 let (replicas, _) = present::load(image, node);
+                if replicas == 0 {
+                    return format!(
+                        "node {node} is marked dead, but still votes in the controller, which keeps three voters: add a \
+                         node, or start the nodes that are out of contact, and repeat the removal"
+                    );
+                }
                 format!(
                     "node {node} is marked dead; repeat the removal when its {replicas} replicas have been rebuilt on \
                      other nodes"
@@ -117,6 +123,7 @@ impl ClusterService for ClusterApi {
         };
         let presence = Presence::new(&image, &reached);
         let present_replicas = presence.by_node();
+        let dependents = presence.dependents();
         let permit = CallerPermit::of(&request);
         let reported = crate::problems::present(&image.problems, &permit);
         let warnings = reported.iter().filter(|problem| problem.is_warning);
@@ -127,6 +134,7 @@ impl ClusterService for ClusterApi {
         });
         let age_ms = image.catalog.cluster().map_or(0, |it| self.mutator.node.now().0.saturating_sub(it.formed_at.0));
         let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms));
+        let warnings = warnings.chain(recover::paused_expiry_warning(&image.catalog, self.node().now()));
         let mut warnings = Vec::from_iter(warnings.chain(recover::set_aside_warning(&image.catalog)));
         let mut absences = image.lost_majorities(&reached);
         for (id, notice) in image.catalog.nodes().filter_map(|it| Some((it.id, recover::exclusion_notice(it)?))) {
@@ -143,7 +151,16 @@ impl ClusterService for ClusterApi {
             let problems = failing.map(|problem| &problem.text).chain(absences.get(&known.id)).cloned().collect();
             // Without a leader the image keeps its last connections, until this node has asked the others itself.
             let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
-            thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
+            let dependent_shards = dependents.get(&known.id).map_or(0, |dependents| dependents.shards);
+            thalweg_proto::v1::Node {
+                connected,
+                replica_count,
+                leader_count,
+                present_replica_count,
+                problems,
+                dependent_shards,
+                ..shown
+            }
         };
         Ok(Response::new(DescribeClusterResponse {
             cluster_id: image.catalog.cluster().map_or_else(String::new, |cluster| cluster.id.clone()),

@@ -77,13 +77,15 @@ pub(crate) fn shard(image: &ClusterImage, shard: &Shard) -> v1::Shard {
         leader_term: leader.map_or(0, |leader| leader.term),
         wanted_replicas: 0,
         present_replicas: Vec::new(),
+        lacks_quorum: None,
     }
 }
 
 /// A shard with its present replicas.
 pub(crate) fn shard_now(image: &ClusterImage, presence: Presence<'_>, stream: &Stream, known: &Shard) -> v1::Shard {
     let present_replicas = presence.nodes(known).map(|node| node.0).collect();
-    v1::Shard { wanted_replicas: stream.replication, present_replicas, ..shard(image, known) }
+    let lacks_quorum = Some(!known.has_quorum(|node| presence.is_alive(node)));
+    v1::Shard { wanted_replicas: stream.replication, present_replicas, lacks_quorum, ..shard(image, known) }
 }
 
 /// Decodes a shard filter.
@@ -115,6 +117,7 @@ pub(crate) fn node(image: &ClusterImage, node: &Node) -> v1::Node {
         present_replica_count: None,
         problems: Vec::new(),
         is_excluded: node.is_excluded,
+        dependent_shards: 0,
     }
 }
 

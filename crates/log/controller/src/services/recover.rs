@@ -9,11 +9,11 @@ mod discovery;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, NodeState, RecoveryChange};
+use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, NodeState, RecoveryChange, Utc};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::peer::{RefoundRequest, RefoundResponse};
 use thalweg_proto::v1::{DiscardSetAsideResponse, RecoverClusterRequest, RecoverClusterResponse};
-use thalweg_types::NodeId;
+use thalweg_types::{NodeId, UnixMillis};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forward::Mutator;
@@ -206,6 +206,16 @@ pub(super) fn set_aside_warning(catalog: &Catalog) -> Option<String> {
             counts.join(", ")
         )
     })
+}
+
+/// Reminds operators that the expiry will resume.
+pub(super) fn paused_expiry_warning(catalog: &Catalog, now: UnixMillis) -> Option<String> {
+    let until = catalog.streams().filter_map(|stream| stream.expiry_paused_until(now)).min()?;
+    Some(format!(
+        "a recovery has paused expiry and size limits until {}. Before then, raise any retention or size limit whose \
+         increase the recovery has lost",
+        Utc(until)
+    ))
 }
 
 /// What is left to do for a node that a recovery has excluded; `None` once it is removed.

@@ -66,7 +66,7 @@ fn rate_text(bytes_per_s: u64) -> String {
 
 /// Runs the command.
 pub(super) async fn run(command: BalancingCommand) -> anyhow::Result<()> {
-    let pausing = |paused| UpdateBalancingRequest { paused: Some(paused), catch_up_bytes_per_s: None };
+    let pausing = |paused| UpdateBalancingRequest { paused: Some(paused), ..Default::default() };
     match command {
         BalancingCommand::Describe(args) => describe(args).await,
         BalancingCommand::Pause(connect) => {
@@ -75,7 +75,7 @@ pub(super) async fn run(command: BalancingCommand) -> anyhow::Result<()> {
         }
         BalancingCommand::Resume(connect) => update(connect, pausing(false), "resumed balancing").await,
         BalancingCommand::Change(ChangeArgs { catch_up_rate, connect }) => {
-            let request = UpdateBalancingRequest { paused: None, catch_up_bytes_per_s: Some(catch_up_rate) };
+            let request = UpdateBalancingRequest { catch_up_bytes_per_s: Some(catch_up_rate), ..Default::default() };
             update(connect, request, &format!("the catch-up rate is now {}", rate_text(catch_up_rate))).await
         }
     }
@@ -100,8 +100,10 @@ async fn describe(args: DescribeArgs) -> anyhow::Result<()> {
         Some(what) => format!("waiting for {what}"),
         None => "on".to_owned(),
     };
+    let resume_at = super::repairs::resume_at(&described);
     let mut facts = vec![
         ("balancing", state),
+        ("repairs", resume_at.as_ref().map_or("on".to_owned(), |until| format!("paused until {until}"))),
         ("catch-up rate", rate_text(described.catch_up_bytes_per_s)),
         ("moves", described.moves.len().to_string()),
     ];
@@ -111,6 +113,7 @@ async fn describe(args: DescribeArgs) -> anyhow::Result<()> {
         described.obstacles.iter().map(|obstacle| json!({ "node": obstacle.node_id, "text": obstacle.text }));
     let object = json!({
         "paused": described.paused,
+        "repairs_paused_until": resume_at,
         "waiting_for": waiting_for,
         "catch_up_bytes_per_s": (described.catch_up_bytes_per_s > 0).then_some(described.catch_up_bytes_per_s),
         "moves": Vec::from_iter(described.moves.iter().map(move_object)),

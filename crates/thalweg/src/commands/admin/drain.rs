@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 
 use clap::Args;
 use serde_json::json;
-use thalweg_client::internal::balancing;
+use thalweg_client::internal::balancing::{self, VOTERS_MIN};
 use thalweg_client::{Client, DrainProgress, NodeDescription, NodeId, NodeState, Reason};
 use thalweg_input::duration;
 use tokio::time::{Duration, sleep, timeout};
@@ -72,9 +72,15 @@ impl Goal {
     fn is_reached(self, nodes: &[NodeDescription], node: NodeId, left: DrainProgress) -> bool {
         let votes = nodes.iter().any(|known| known.id == node && known.controller_voter);
         left.leaders_left == 0
+            && !is_needed(nodes, node)
             && (left.replicas_left == 0 || !self.moves_replicas(nodes, node))
             && !(votes && matches!(self, Goal::Removable))
     }
+}
+
+/// Whether a shard or the controller would lose its quorum if the node stopped now.
+fn is_needed(nodes: &[NodeDescription], node: NodeId) -> bool {
+    nodes.iter().any(|known| known.id == node && known.dependent_shards > 0)
 }
 
 /// Runs the command.
@@ -183,7 +189,7 @@ async fn refuse_without_room(client: &Client, nodes: &[NodeId]) -> anyhow::Resul
     let others = cluster.nodes.iter().filter(serves).count();
     let streams = client.streams().list().await?;
     let too_wide = streams.iter().find(|stream| stream.replication as usize > others);
-    let voters = cluster.nodes.iter().filter(|node| node.controller_voter).count();
+    let voters = cluster.nodes.iter().filter(|node| node.controller_voter).count().min(VOTERS_MIN);
     let why = match too_wide {
         Some(stream) => format!("stream `{}` has {} replicas", stream.name, stream.replication),
         None if voters > others && !nodes.is_empty() => format!("the controller needs {voters} voters"),
@@ -214,6 +220,9 @@ async fn wait_until_drained(
     let blocked = RefCell::new(String::new());
     let is_drained = async || -> anyhow::Result<bool> {
         let nodes = connection.watcher().cluster().describe().await?.nodes;
+        if is_needed(&nodes, node) && blocked.borrow().is_empty() {
+            blocked.replace("; a quorum depends on it, because other replicas are missing".to_owned());
+        }
         Ok(goal.is_reached(&nodes, node, left.get())
             && (!args.entirely || is_released(connection.watcher(), node).await?))
     };
@@ -269,6 +278,7 @@ mod tests {
             present_replica_count: None,
             problems: Vec::new(),
             is_excluded: false,
+            dependent_shards: 0,
         };
         (1..).zip([NodeState::Active, NodeState::Active, third, NodeState::Draining]).map(node).collect()
     }

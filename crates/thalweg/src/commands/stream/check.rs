@@ -83,7 +83,15 @@ async fn look(connection: &Connection, nodes: &[NodeArg]) -> anyhow::Result<Vec<
     // Without a leader, a node repeats the last reports that it has received.
     let outdated = view.cluster.controller_leader.is_none().then(|| "the controller has no leader".to_owned());
     // The replicas at both ends of a broken link are up to date, but could not form a quorum with each other.
-    Ok([Vec::from_iter(outdated), stopped, missing, view.link_problems(), view.keys_in_memory()].concat())
+    let found = [Vec::from_iter(outdated), stopped, missing, view.link_problems(), view.keys_in_memory()].concat();
+    Ok(if found.is_empty() { needed(nodes, &view.cluster.nodes) } else { found })
+}
+
+/// The nodes that a quorum cannot do without. The caller can excuse that by not naming a node that is out of contact.
+fn needed(expected: &[NodeArg], nodes: &[NodeDescription]) -> Vec<String> {
+    let is_excused = !expected.is_empty() && !stopped(nodes).is_empty();
+    let needed = nodes.iter().filter(|node| node.dependent_shards > 0 && !is_excused);
+    needed.map(|node| format!("a quorum depends on node {}; see `thalweg status`", node.id)).collect()
 }
 
 /// The nodes that are not running although a quorum still counts them.
@@ -138,6 +146,7 @@ mod tests {
             present_replica_count: None,
             problems: Vec::new(),
             is_excluded: false,
+            dependent_shards: 0,
         }
     }
 

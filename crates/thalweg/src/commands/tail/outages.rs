@@ -39,9 +39,10 @@ pub(super) async fn report(client: &Client, args: &TailArgs) -> Infallible {
     }
 }
 
-/// Nodes of earlier releases do not say which replicas are present.
+/// Nodes of earlier releases say at most which replicas are present.
 fn lacks_majority(shard: &ShardDescription) -> bool {
-    shard.wanted_replicas.is_some() && 2 * shard.present_replicas.len() <= shard.replicas.len()
+    let counted = || shard.wanted_replicas.is_some() && 2 * shard.present_replicas.len() <= shard.replicas.len();
+    shard.lacks_quorum.unwrap_or_else(counted)
 }
 
 fn message(unavailable: &[ShardId]) -> String {

@@ -36,7 +36,7 @@ async fn a_slow_transfer_continues_and_one_without_progress_is_cancelled() {
     for (rate, patience_s) in [(Edit::Clear, 120), (Edit::Set(100_000), 791)] {
         let (mut catalog, mut view) = draining();
         catalog
-            .apply(&Command::UpdateMovement(MovementPatch { catch_up_bytes_per_s: rate, balancing_paused: None }))
+            .apply(&Command::UpdateMovement(MovementPatch { catch_up_bytes_per_s: rate, ..MovementPatch::default() }))
             .unwrap();
         let mut history = MoveHistory::new();
         for (applied, failures) in [(1, 0), (1, 0), (2, 0), (2, 0), (2, 1)] {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_catalog::{Node, NodeState, Utc};
 use thalweg_proto::v1::{DescribeBalancingResponse, MoveObstacle, NodeDisk, ReplicaMove};
 use thalweg_types::{GroupId, NodeId};
 use tokio::time::Instant;
@@ -129,6 +130,22 @@ impl Snapshot<'_> {
         })
     }
 
+    /// Reminds operators of a pause of repairs, once for each dead node that it concerns.
+    pub(super) fn paused_repairs(&self) -> Vec<(Severity, MoveObstacle)> {
+        let Some(until) = self.repairs_resume_at else { return Vec::new() };
+        let pause = format!("repairs are paused until {}; `thalweg admin repairs resume` ends the pause", Utc(until));
+        let waits = |node: &&Node| {
+            matches!(node.state, NodeState::Dead { draining: false, .. }) && self.catalog.replicas_on(node.id) > 0
+        };
+        let of_node = |node: &Node| MoveObstacle {
+            node_id: Some(node.id.0),
+            text: format!("the replicas of node {} are not rebuilt, because {pause}", node.id),
+        };
+        let mut obstacles = Vec::from_iter(self.catalog.nodes().filter(waits).map(of_node));
+        obstacles.extend(obstacles.is_empty().then(|| MoveObstacle { node_id: None, text: pause.clone() }));
+        obstacles.into_iter().map(|obstacle| (Severity::Warning, obstacle)).collect()
+    }
+
     fn unfit_nodes(&self) -> String {
         let mut reasons = Vec::new();
         for (id, node) in self.ids.iter().zip(&self.nodes).filter(|(_, node)| node.state == State::Active) {
@@ -156,6 +173,7 @@ impl Snapshot<'_> {
         DescribeBalancingResponse {
             paused: self.catalog.movement().balancing_paused,
             catch_up_bytes_per_s: self.catalog.movement().catch_up_bytes_per_s.unwrap_or(0),
+            repairs_paused_until_ms: self.repairs_resume_at.map_or(0, |until| until.0),
             waiting_for: latest.findings.waiting_for.unwrap_or_default().to_owned(),
             disks: self.ids.iter().filter_map(disk).collect(),
             moves,

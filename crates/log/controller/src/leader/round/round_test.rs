@@ -2,8 +2,8 @@
 
 use thalweg_catalog::on_demand::{self, MeasuredTraffic, ScalingParameters};
 use thalweg_catalog::{
-    CatalogOperation, NodeRegistration, ReshardCause, ReshardKind, Rules, ShardState, StreamMode, StreamPatch,
-    WriteRate,
+    CatalogOperation, Edit, FeatureLevel, MovementPatch, NodeRegistration, ReshardCause, ReshardKind, Rules,
+    ShardState, StreamMode, StreamPatch, WriteRate,
 };
 use thalweg_raft::Fitness;
 use thalweg_types::{GroupId, Incarnation, ShardId, StreamName};
@@ -27,7 +27,9 @@ fn input<'a>(catalog: &'a Catalog, view: &'a ClusterView) -> RoundInput<'a> {
         catalog,
         view,
         present_voters: &NO_VOTERS,
+        founders: 3,
         fitness: &all_fit,
+        disk_failure: &|_| None,
         moves: &NO_MOVES,
         scope: &Scope::Everything,
         now: UnixMillis(10_000),
@@ -79,6 +81,44 @@ fn a_node_is_given_up_after_its_time_and_not_by_a_new_leader() {
     view.listening = DEAD_AFTER;
     let change = Command::ChangeNode { node: NodeId(2), change: NodeChange::MarkDead, now: UnixMillis(10_000) };
     assert_eq!(planned(&catalog, &view)[0], change);
+}
+
+#[test]
+fn a_node_whose_disk_has_failed_for_long_is_dead_until_it_works_unless_most_disks_fail() {
+    let mut catalog = with_stream(4, 4);
+    settle(&mut catalog, all_well);
+    let view = all_well(&catalog);
+    let changes = |catalog: &Catalog, failed: &[u64], lasts| {
+        let disk_failure = |node: NodeId| failed.contains(&node.0).then_some(lasts);
+        liveness(&RoundInput { disk_failure: &disk_failure, ..input(catalog, &view) })
+    };
+    let change = |change| Command::ChangeNode { node: NodeId(2), change, now: UnixMillis(10_000) };
+    assert_eq!(changes(&catalog, &[2], DEAD_AFTER / 2), []);
+    assert_eq!(changes(&catalog, &[2, 3], DEAD_AFTER), []);
+    assert_eq!(changes(&catalog, &[2], DEAD_AFTER), [change(NodeChange::MarkDead)]);
+    catalog.apply(&change(NodeChange::MarkDead)).unwrap();
+    assert_eq!(changes(&catalog, &[2], Duration::ZERO), []);
+    assert_eq!(changes(&catalog, &[], Duration::ZERO), [change(NodeChange::MarkAlive)]);
+}
+
+#[test]
+fn paused_repairs_copy_nothing_until_the_pause_ends_or_the_node_is_drained() {
+    let mut catalog = with_stream(4, 8);
+    catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::CURRENT }).unwrap();
+    settle(&mut catalog, all_well);
+    let pause = MovementPatch { repairs_paused_until: Edit::Set(UnixMillis(20_000)), ..MovementPatch::default() };
+    catalog.apply(&Command::UpdateMovement(pause)).unwrap();
+    let change = |change| Command::ChangeNode { node: NodeId(2), change, now: UnixMillis(9_000) };
+    catalog.apply(&change(NodeChange::MarkDead)).unwrap();
+    let mut view = all_well(&catalog);
+    view.connected.remove(&NodeId(2));
+    let copies = |catalog: &Catalog, now| {
+        let (commands, _) = plan(&RoundInput { now: UnixMillis(now), ..input(catalog, &view) });
+        commands.iter().any(|command| matches!(command, Command::SetReplicas { .. }))
+    };
+    assert_eq!([19_999, 20_000].map(|now| copies(&catalog, now)), [false, true]);
+    catalog.apply(&change(NodeChange::Drain)).unwrap();
+    assert!(copies(&catalog, 19_999));
 }
 
 #[test]
