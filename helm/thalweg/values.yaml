@@ -91,6 +91,8 @@ resources:
 
 # How long a node may take to shut down. It first transfers leadership of its shards and completes in-flight requests.
 terminationGracePeriodSeconds: 90
+# How much longer a pod may keep running while a quorum depends on it, for example because another node's disk is stalled.
+stopDelayMaxSeconds: 3600
 
 # An upgrade restarts the nodes, so a job first checks that all nodes are running and all shards are fully replicated.
 upgradeCheck:

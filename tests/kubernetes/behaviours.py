@@ -121,6 +121,34 @@ def scale_down(trial: Trial) -> None:
     assert len(cluster.pods()) == 3
 
 
+def scale_to_seven_and_back(trial: Trial) -> None:
+    """The controller's voters follow the size of the cluster in both directions."""
+    for replicas, voters in ((7, 5), (3, 3)):
+        trial.upgrade(replicas=replicas)
+        trial.wait_whole()
+
+        def has_voters(voters: int = voters) -> bool:
+            return sum(bool(node["controller"]) for node in trial.nodes()) == voters
+
+        cluster.wait_until(f"the controller has {voters} voters", has_voters)
+
+
+def held_rollout(trial: Trial) -> None:
+    """While the disk of a ready node is stalled, a rollout stops no other node."""
+    before, last = cluster.pods(), f"{NAME}-2"
+    with cluster.stalled_disk(f"{NAME}-0"):
+        cluster.wait_until("the disk is stalled", lambda: "stalled" in cluster.readiness(f"{NAME}-0"))
+        cluster.kubectl("-n", cluster.NAMESPACE, "rollout", "restart", f"statefulset/{NAME}")
+        cluster.wait_until("the last pod is told to stop", lambda: "deletionTimestamp" in cluster.pods()[last]["metadata"])
+        # Much longer than a shutdown takes.
+        time.sleep(30)
+        assert cluster.pods()[last]["metadata"]["uid"] == before[last]["metadata"]["uid"], "the pod was replaced"
+        assert cluster.readiness(last).startswith("ready"), "the node has stopped"
+        assert trial.writer
+        trial.writer.wait_for_more(10)
+    trial.roll(before)
+
+
 def evictions(trial: Trial) -> None:
     """The budget lets one pod go, and the next when that one is back."""
     pods = cluster.pods()
@@ -190,6 +218,8 @@ BEHAVIOURS: dict[str, Callable[[Trial], None]] = {
     "scale-up": scale_up,
     "kubectl-scale": kubectl_scale,
     "scale-down": scale_down,
+    "scale-seven": scale_to_seven_and_back,
+    "held-rollout": held_rollout,
     "evictions": evictions,
     "lose-machine": lose_machine,
     "rollback": upgrades.rollback,

@@ -11,6 +11,8 @@ import ssl
 import subprocess
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -104,9 +106,9 @@ def put_secret(name: str, entries: dict[str, str], namespace: str = NAMESPACE) -
     kubectl("-n", namespace, "apply", "-f", "-", given=json.dumps(secret))
 
 
-def kill_servers() -> int:
-    """Ends all nodes of Thalweg in the cluster at once, as a power cut does; returns their number."""
-    killed = 0
+def _servers() -> list[Path]:
+    """The folders in `/proc` of all nodes of Thalweg in the cluster."""
+    servers = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
             command = (process / "cmdline").read_bytes().split(b"\0")
@@ -114,9 +116,28 @@ def kill_servers() -> int:
         except OSError:
             continue
         if is_ours and command[:2] == [b"thalweg", b"server"]:
-            os.kill(int(process.name), 9)
-            killed += 1
-    return killed
+            servers.append(process)
+    return servers
+
+
+def kill_servers() -> int:
+    """Ends all nodes of Thalweg in the cluster at once, as a power cut does; returns their number."""
+    servers = _servers()
+    for process in servers:
+        os.kill(int(process.name), 9)
+    return len(servers)
+
+
+@contextmanager
+def stalled_disk(pod: str) -> Iterator[None]:
+    """Holds up the syncs of the node in a pod."""
+    (process,) = (it for it in _servers() if f"POD={pod}".encode() in (it / "environ").read_bytes().split(b"\0"))
+    delay = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=1000s"]
+    with subprocess.Popen(["strace", "-f", "-qq", "-o", os.devnull, "-p", process.name, *delay]) as strace:
+        try:
+            yield
+        finally:
+            strace.kill()
 
 
 def readiness(pod: str) -> str:

@@ -99,13 +99,11 @@ ports:
   - {name: kafka, containerPort: {{ . }}, protocol: TCP}
   {{- end }}
 # Liveness asks only whether the process answers; readiness only about this node.
-startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, failureThreshold: 300}
-livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, failureThreshold: 300, terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}}
+livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}}
 readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
-{{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
-# Kubernetes takes a pod out of its services while it ends it. Until that has happened, the node goes on as before.
-lifecycle: {preStop: {sleep: {seconds: 3}}}
-{{- end }}
+# The node answers once Kubernetes has taken the pod out of its services, and no quorum depends on the node.
+lifecycle: {preStop: {httpGet: {path: /prestop, port: admin}}}
 resources: {{- toYaml .Values.resources | nindent 2 }}
 securityContext: {{- include "thalweg.containerSecurity" . | nindent 2 }}
 volumeMounts:
@@ -149,7 +147,8 @@ spec:
       {{- with include "thalweg.serviceAccount" . }}
       serviceAccountName: {{ . }}
       {{- end }}
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- /* `--reuse-values` from an earlier chart leaves the value unset. */}}
+      terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds (dig "stopDelayMaxSeconds" 3600 .Values.AsMap) }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
