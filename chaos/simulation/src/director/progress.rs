@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_checker::progress::RECOVERY_MS;
 use thalweg_raft::GroupStatus;
-use thalweg_types::GroupId;
+use thalweg_types::{GroupId, NodeId};
 
 use super::Director;
 use crate::faults::{Aim, Event, FaultKind};
 use crate::machine::Machine;
 use crate::progress::{self, Probe};
+use crate::workload::stream;
 
 /// What the director remembers between two checks.
 #[derive(Default)]
@@ -36,15 +37,15 @@ impl Director {
         let is_alone = self.running.len() == 1;
         let now = self.now();
         let lasted_ms = now + fault.for_ms - ends_ms;
+        let world = self.world.clone();
         let violated = |invariant, what: String| {
-            self.world
-                .violated(invariant, format!("{lasted_ms} ms into {} of node {}: {what}", fault.kind, fault.node));
+            world.violated(invariant, format!("{lasted_ms} ms into {} of node {}: {what}", fault.kind, fault.node));
         };
         let waiting = self.world.waiting_since_ms.lock().clone();
         for (probe, since_ms) in waiting {
             let waited_ms = (now - since_ms).min(lasted_ms);
             let is_late = progress::wait_ms_max(&fault, is_alone, lasted_ms, probe).is_some_and(|max| waited_ms >= max);
-            if is_late && self.progress.late.insert((fault.id, probe)) {
+            if is_late && self.has_healthy_path(probe) && self.progress.late.insert((fault.id, probe)) {
                 violated("progress", format!("{probe:?} has waited for {waited_ms} ms"));
             }
         }
@@ -59,6 +60,20 @@ impl Director {
                 violated("hand-over", format!("the node leads group {group}"));
             }
         }
+    }
+
+    /// Whether the probe's node is ready, and its shard and the controller have a majority of nodes that are not disabled.
+    fn has_healthy_path(&self, probe: Probe) -> bool {
+        let has = |node: u64, is_kind: fn(FaultKind) -> bool| {
+            self.running.iter().any(|(_, event)| event.node == node && is_kind(event.kind))
+        };
+        let has_majority =
+            |nodes: &[NodeId]| 2 * nodes.iter().filter(|node| has(node.0, progress::disables)).count() < nodes.len();
+        let Some(image) = self.world.newest_image() else { return true };
+        let shard = image.catalog.shard(&stream(), probe.shard);
+        !probe.via.is_some_and(|node| has(node, progress::makes_unready))
+            && has_majority(image.catalog.controller_voters())
+            && shard.is_none_or(|shard| has_majority(&shard.replicas))
     }
 
     /// The groups whose term has risen since the last call.
