@@ -70,6 +70,11 @@ class Forwarded:
 current: ContextVar[Forwarded | None] = ContextVar("thalweg-forwarded", default=None)
 
 
+def is_in_handler() -> bool:
+    """Whether a worker waits for what the caller sends. A loop that has ended leaves a closed value behind."""
+    return (forwarded := current.get()) is not None and forwarded.is_open
+
+
 def note(delivery: Delivery) -> None:
     """Ties a record to the handler that sends it, if one does."""
     if (forwarded := current.get()) is not None and forwarded.is_open:

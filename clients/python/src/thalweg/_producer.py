@@ -184,7 +184,7 @@ class Producer:
         """Waits while the buffer is full, and returns the future of the record."""
         loop = asyncio.get_running_loop()
         outcome = _forwarded.AsyncDelivery(delivery)
-        if not delivery._is_strict and _forwarded.current.get() is None:
+        if not delivery._is_strict and not _forwarded.is_in_handler():
             # asyncio logs the failure of a future that the program never reads.
             delivery._is_seen = True
         if not sender.outbox.has_room():
