@@ -80,8 +80,8 @@ function linesOfDefaultProfile(text: string): { id?: string | undefined; secret?
     if (line.startsWith("[")) isDefault = /^\[\s*default\s*\]/.test(line);
     const [, name, given] = LINE.exec(line) ?? [];
     if (!isDefault || name === undefined) continue;
-    found[name.toLowerCase() === "aws_access_key_id" ? "id" : "secret"] =
-      given?.replace(/^["']+|["']+$/g, "") || undefined;
+    const value = given?.replace(/^["']+|["']+$/g, "");
+    found[name.toLowerCase() === "aws_access_key_id" ? "id" : "secret"] = value === "" ? undefined : value;
   }
   return found;
 }
