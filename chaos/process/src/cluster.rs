@@ -4,6 +4,7 @@
 //! a process that it finds ended has ended by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) struct ClusterPlan {
     /// Initial number of nodes.
     pub(crate) nodes: u64,
+    /// Number of zones, to which the nodes are assigned in turn. By default each node has a zone of its own.
+    pub(crate) zones: Option<NonZeroU64>,
     /// Number of shards of the stream.
     pub(crate) shards: u32,
     /// Whether the stream is a topic, with one partition for each shard.
@@ -48,6 +51,7 @@ impl Default for ClusterPlan {
     fn default() -> ClusterPlan {
         ClusterPlan {
             nodes: 3,
+            zones: None,
             shards: 8,
             topic: false,
             encrypted: false,
@@ -107,6 +111,7 @@ impl Cluster {
         let disk = Disk::create(&self.disks, id.0, self.plan.disk_mib).await?;
         let launch = Launch { seeds: self.seeds(id), ..self.launch.clone() };
         let mut node = Node::new(id, disk, &self.results, launch);
+        node.zone = self.zone(id);
         if self.plan.encrypted {
             node.key_file.insert(KeyFile::create(&self.disks.join(format!("keys-{id}")))?).rotate()?;
         }
@@ -143,6 +148,15 @@ impl Cluster {
         let founders = (1..=self.plan.nodes).map(NodeId);
         let known = if new.0 <= self.plan.nodes { founders.collect() } else { self.active() };
         known.into_iter().map(node::peer_address).collect()
+    }
+
+    fn zone(&self, id: NodeId) -> u64 {
+        self.plan.zones.map_or(id.0, |zones| (id.0 - 1) % zones + 1)
+    }
+
+    /// The active nodes in the zone of this node.
+    pub(crate) fn zone_of(&self, id: NodeId) -> Vec<NodeId> {
+        self.active().into_iter().filter(|other| self.zone(*other) == self.zone(id)).collect()
     }
 
     /// The next node id that has never been used.

@@ -6,7 +6,9 @@
 //! Holds: after [`Disk::cut_power`] nothing reaches the image until it is mounted again, so
 //! everything unsynced is lost.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context;
 use thalweg_sandbox::{FileSystem, Volume};
@@ -15,6 +17,9 @@ use crate::tools::{aside, run, run_aside};
 
 /// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
+/// Name of the directory whose empty files use up the inodes.
+const EMPTY_FILES: &str = "empty-files";
+static NEXT_EMPTY_FILE: AtomicU64 = AtomicU64::new(0);
 
 /// Thaws all disks in this directory. Disks that are not frozen are unaffected.
 pub(crate) fn thaw_all(dir: &Path) {
@@ -81,6 +86,35 @@ impl Disk {
     /// Frees the space that [`Disk::fill`] took.
     pub(crate) fn empty(&self) -> anyhow::Result<()> {
         Ok(std::fs::remove_file(self.ballast())?)
+    }
+
+    /// Creates empty files until only `spare` inodes are left.
+    pub(crate) async fn use_up_inodes(&self, spare: u64) -> anyhow::Result<()> {
+        let volume = self.0.clone();
+        aside(move || {
+            let mount = volume.mount_point().display();
+            let dir = volume.mount_point().join(EMPTY_FILES);
+            if !dir.exists() && volume.kind() == FileSystem::Xfs {
+                // XFS allocates inodes on demand, by default in up to a quarter of its space.
+                run(&format!("xfs_growfs -m 1 {mount}"))?;
+            }
+            std::fs::create_dir_all(&dir)?;
+            let free: u64 = run(&format!("stat -f -c %d {mount}"))?.trim().parse()?;
+            // XFS only estimates the number, so the last inode is found by trying.
+            for _ in spare..if spare == 0 { u64::MAX } else { free } {
+                match std::fs::File::create(dir.join(NEXT_EMPTY_FILE.fetch_add(1, Ordering::Relaxed).to_string())) {
+                    Err(error) if error.kind() == ErrorKind::StorageFull => break,
+                    created => drop(created?),
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Removes the files of [`Disk::use_up_inodes`].
+    pub(crate) async fn free_inodes(&self) -> anyhow::Result<()> {
+        self.aside(|volume| Ok(std::fs::remove_dir_all(volume.mount_point().join(EMPTY_FILES))?)).await
     }
 
     fn ballast(&self) -> PathBuf {

@@ -8,11 +8,16 @@
 mod arena;
 mod clients;
 mod clocks;
+mod dead_disk;
+mod exhaustion;
+mod flapping;
 mod network;
 mod operations;
 mod operator;
 mod process;
+mod shrink;
 mod storage;
+mod syscalls;
 
 pub(crate) use arena::{Arena, FaultOutcome};
 
@@ -56,6 +61,7 @@ kinds! {
     CrashLoop "crash-loop" "a node is killed repeatedly soon after its start";
     KillInRecovery "kill-in-recovery" "a node is killed while it reads its log";
     OldKeyFile "old-key-file" "a node restarts with the key file from before a rotation";
+    NoFiles "no-files" "a node cannot open another file or connection";
     RollingRestart "rolling-restart" "all nodes restart in order, one after another";
     Partition "partition" "two groups of nodes do not reach each other";
     OneWay "one-way" "a node sends but does not receive, or the reverse";
@@ -64,6 +70,9 @@ kinds! {
     Bridge "bridge" "two groups of nodes that only one other node connects";
     LinkDown "link-down" "two nodes do not reach each other, but reach all others";
     OneWayLink "one-way-link" "one link between two nodes delivers frames in one direction only";
+    ZoneCut "zone-cut" "two zones do not reach each other, but reach the third";
+    Flapping "flapping" "a node vanishes three times, and must wait longer for its leaders each time";
+    ThinLink "thin-link" "a node has 10 Mbit/s in total to its peers";
     SmallMtu "small-mtu" "the large frames that one node sends to its peers are lost";
     FarNode "far-node" "a round trip between one node and its peers takes 200 ms";
     Loss "loss" "1 to 30 % of frames are lost";
@@ -81,6 +90,9 @@ kinds! {
     WriteError "write-error" "a node's writes to its log fail";
     DiskFull "disk-full" "a node's disk is full";
     DiskFullAll "disk-full-all" "all disks are full";
+    NoInodes "no-inodes" "a node's file system has no inodes left";
+    ReadError "read-error" "a node's reads from its disk fail";
+    ReadHang "read-hang" "a node's reads from its disk hang";
     WalFlip "wal-flip" "one bit in the log of a stopped node flips";
     WalCut "wal-cut" "the log of a stopped node is truncated";
     WalDelete "wal-delete" "a file of a stopped node's log is deleted";
@@ -88,10 +100,14 @@ kinds! {
     SlowDisk "slow-disk" "a node's disk does 20 writes a second";
     SlowDiskAll "slow-disk-all" "all disks are that slow";
     StalledDisk "stalled-disk" "a node's disk neither writes nor syncs for a while";
+    DeadDisk "dead-disk" "a node's disk stays stalled until its replicas are rebuilt";
+    SlowQuorum "slow-quorum" "one node is stopped, and a second needs 4.5 s per sync";
     ReadOnly "read-only" "a node's file system turns read-only";
     Wipe "wipe" "a node loses its disk, is refused, and a new node replaces it";
     ClockForward "clock-forward" "a node's clock jumps ahead by up to ten hours";
     ClockBack "clock-back" "a node's clock jumps back by up to ten hours";
+    ClockAhead "clock-ahead" "a node's clock is four minutes ahead";
+    ClockBehind "clock-behind" "a node's clock is four minutes behind";
     ClockYears "clock-years" "a node's clock jumps by ten years";
     RestartInWrongYear "restart-in-wrong-year" "a node starts while its clock is wrong by ten years";
     ClockDrift "clock-drift" "a node's clock runs at half or twice its speed";
@@ -103,6 +119,7 @@ kinds! {
     Transfer "transfer" "shards change their leaders";
     Drain "drain" "a node is drained, and the drain is cancelled";
     AddNode "add-node" "a node joins and leaves again";
+    Shrink "shrink" "a cluster with five voters shrinks to three nodes, and loses one of them";
     Retention "retention" "the retention is raised and lowered";
     RenewVolumes "renew-volumes" "all nodes get empty disks in turn, the next one when all are ready";
     OldDisk "old-disk" "a node gets an older state of its disk back while the others run";
@@ -113,6 +130,7 @@ kinds! {
     Malformed "malformed" "clients send invalid data, too much, or too slowly";
     Overload "overload" "a client writes to one key as fast as it can";
     Flood "flood" "clients write large records to all shards of another stream as fast as they can";
+    HotShard "hot-shard" "the same for only one shard";
 }
 
 /// What a fault affects.

@@ -55,6 +55,8 @@ pub(crate) struct Node {
     /// The node id that it is started with.
     given_id: String,
     peer_address: String,
+    /// The number of its zone. By default each node has a zone of its own.
+    pub(crate) zone: u64,
     disk: Disk,
     log: PathBuf,
     clock: PathBuf,
@@ -131,6 +133,7 @@ impl Node {
             id,
             given_id,
             peer_address: peer_address(id),
+            zone: id.0,
             disk,
             log,
             clock,
@@ -211,7 +214,7 @@ impl Node {
             ("--public-address", public_address(self.id)),
             ("--peer-address", self.peer_address.clone()),
             ("--admin-address", admin_address(self.id)),
-            ("--zone", format!("zone-{}", self.id)),
+            ("--zone", format!("zone-{}", self.zone)),
             ("--seeds", self.launch.seeds.join(",")),
         ];
         pairs.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
@@ -369,7 +372,8 @@ pub(crate) async fn is_ready(id: NodeId) -> bool {
     get(id, "/readyz").await.is_some_and(|(status, _)| status == 200)
 }
 
-async fn get(id: NodeId, path: &str) -> Option<(u16, String)> {
+/// The status and the body with which a node's admin port responds.
+pub(crate) async fn get(id: NodeId, path: &str) -> Option<(u16, String)> {
     let address = admin_address(id);
     let asked = async {
         let mut connection = TcpStream::connect(&address).await?;

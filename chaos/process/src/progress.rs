@@ -4,6 +4,7 @@
 //! [probes](crate::load::probes). Trials run one after the other, because they measure time.
 
 mod cases;
+mod status;
 mod trial;
 
 use std::fs::File;
@@ -31,8 +32,8 @@ pub(crate) struct ProgressArguments {
     /// The faults; by default all
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = Case::named)]
     faults: Vec<Case>,
-    /// The sizes of the clusters; faults of all nodes use only the first
-    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,5")]
+    /// The sizes of the clusters; by default each fault has its own. Faults of all nodes use only the first
+    #[arg(long, value_name = "N,...", value_delimiter = ',')]
     nodes: Vec<u8>,
     /// What the affected node leads; by default this alternates
     #[arg(long, value_name = "WHAT,...", value_delimiter = ',')]
@@ -52,7 +53,8 @@ impl ProgressArguments {
     fn trials(&self) -> Vec<Trial> {
         let mut trials = Vec::new();
         for (row, &case) in if self.faults.is_empty() { &CASES[..] } else { &self.faults }.iter().enumerate() {
-            let variants = self.nodes.iter().enumerate().flat_map(|(column, &nodes)| {
+            let sizes = if self.nodes.is_empty() { case.sizes } else { &self.nodes };
+            let variants = sizes.iter().enumerate().flat_map(|(column, &nodes)| {
                 let alternating = vec![[Leads::Controller, Leads::Shards][(row + column) % 2]];
                 let leads = if self.leads.is_empty() { alternating } else { self.leads.clone() };
                 leads.into_iter().map(move |leads| Trial { case, nodes, leads, lasts: self.lasts })

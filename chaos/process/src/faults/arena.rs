@@ -22,6 +22,8 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(90);
 /// Polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
+pub(super) const NO_NODE: FaultOutcome = FaultOutcome::NotNow("no node is free");
+
 /// Outcome of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FaultOutcome {
@@ -95,6 +97,12 @@ impl Arena {
         ids.into_iter().find_map(|id| self.cluster.try_hold(id).filter(|node| node.has_process()))
     }
 
+    /// The second node of a fault that affects two. It has the next id, and is therefore in another zone.
+    pub(crate) fn neighbour(&self, of: NodeId) -> NodeId {
+        let active = self.cluster.active();
+        active.iter().copied().find(|id| *id > of).unwrap_or(active[0])
+    }
+
     /// Nodes that lead shards.
     pub(crate) fn leading(&self) -> BTreeSet<NodeId> {
         self.view().leaders().into_keys().collect()
@@ -121,14 +129,22 @@ impl Arena {
 
     /// Waits until a node has all data again that its disk lost.
     pub(crate) async fn wait_repaired(&self, id: NodeId) -> anyhow::Result<()> {
-        let deadline = tokio::time::Instant::now() + REPAIR_TIMEOUT;
-        while node::metric(id, "thalweg_groups_damaged").await != Some(0.0) {
-            let waiting = tokio::time::Instant::now() < deadline;
-            anyhow::ensure!(waiting, "node {id} is not repaired within {REPAIR_TIMEOUT:?}");
-            tokio::time::sleep(PAUSE).await;
-        }
-        Ok(())
+        let is_repaired = || async { node::metric(id, "thalweg_groups_damaged").await == Some(0.0) };
+        wait_until(REPAIR_TIMEOUT, &format!("node {id} is repaired"), is_repaired).await
     }
+}
+
+/// Polls a condition, which `what` describes.
+pub(super) async fn wait_until<F>(within: Duration, what: &str, holds: impl Fn() -> F) -> anyhow::Result<()>
+where
+    F: Future<Output = bool>,
+{
+    let deadline = tokio::time::Instant::now() + within;
+    while !holds().await {
+        anyhow::ensure!(tokio::time::Instant::now() < deadline, "not within {within:?}: {what}");
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
 }
 
 /// The ids as text, such as "node 3" or "nodes 1, 2".

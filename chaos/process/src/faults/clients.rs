@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::FaultKind;
 use super::arena::{Arena, FaultOutcome};
 use crate::load;
-use crate::load::ballast::{self, Ballast};
+use crate::load::ballast::{self, Ballast, Shards};
 use crate::node::{admin_address, peer_address, public_address};
 
 /// Maximum number of connections that send a little and then stay silent.
@@ -31,7 +31,8 @@ pub(super) async fn happen(
 ) -> anyhow::Result<FaultOutcome> {
     match kind {
         FaultKind::Overload => overload(arena, lasts, random).await,
-        FaultKind::Flood => flood(arena, lasts).await,
+        FaultKind::Flood => flood(arena, lasts, Ballast::FLOOD).await,
+        FaultKind::HotShard => flood(arena, lasts, Ballast { shards: Shards::One, ..Ballast::FLOOD }).await,
         _ => malformed(arena, lasts, random).await,
     }
 }
@@ -95,10 +96,10 @@ async fn overload(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow
     Ok(FaultOutcome::Happened(format!("{acked} records acknowledged meanwhile")))
 }
 
-async fn flood(arena: &Arena, lasts: Duration) -> anyhow::Result<FaultOutcome> {
+async fn flood(arena: &Arena, lasts: Duration, ballast: Ballast) -> anyhow::Result<FaultOutcome> {
     if arena.client.streams().describe(&ballast::stream()).await.is_err() {
         ballast::create(&arena.cluster).await?;
     }
-    timeout(lasts, Ballast::FLOOD.write(&arena.cluster, None)).await.unwrap_or(Ok(()))?;
+    timeout(lasts, ballast.write(&arena.cluster, None)).await.unwrap_or(Ok(()))?;
     Ok(FaultOutcome::Happened("all nodes".to_owned()))
 }

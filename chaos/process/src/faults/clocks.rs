@@ -10,6 +10,8 @@ use super::arena::{Arena, FaultOutcome, Hold, named};
 
 /// Maximum jump of a clock, in seconds.
 const JUMP_SECS_MAX: i64 = 10 * 3_600;
+/// An error that request signatures and shard iterators still tolerate, in seconds.
+const OFFSET_SECS: i64 = 4 * 60;
 /// Ten years.
 const YEARS_SECS: i64 = 10 * 365 * 86_400;
 /// Time until a process uses a changed clock. It reads its clock file once a second.
@@ -47,6 +49,8 @@ async fn shift(kind: FaultKind, arena: &Arena, lasts: Duration, random: &mut Std
     let (ahead, speed) = match kind {
         FaultKind::ClockForward => (random.random_range(60..=JUMP_SECS_MAX), 1.0),
         FaultKind::ClockBack => (-random.random_range(60..=JUMP_SECS_MAX), 1.0),
+        FaultKind::ClockAhead => (OFFSET_SECS, 1.0),
+        FaultKind::ClockBehind => (-OFFSET_SECS, 1.0),
         FaultKind::ClockYears => (if random.random() { YEARS_SECS } else { -YEARS_SECS }, 1.0),
         _ => (0, if random.random() { 2.0 } else { 0.5 }),
     };

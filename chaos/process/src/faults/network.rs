@@ -7,8 +7,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use thalweg_client::NodeId;
 
-use super::FaultKind;
 use super::arena::{Arena, FaultOutcome, Hold, named};
+use super::{FaultKind, flapping};
 use crate::net::{CLIENTS, LinkRules, Switch};
 use crate::node::port;
 
@@ -17,6 +17,11 @@ const RESET_INTERVAL: Duration = Duration::from_millis(700);
 
 /// The delay in each direction between a far node and its peers.
 const FAR_DELAY: Duration = Duration::from_millis(100);
+
+/// 10 Mbit/s, in bytes per second.
+const THIN_RATE: u64 = 1_250_000;
+/// The queue of a thin link is so short that its node does not appear to be far away.
+const THIN_BACKLOG: Duration = Duration::from_millis(40);
 
 /// Runs a network fault.
 pub(super) async fn happen(
@@ -29,6 +34,7 @@ pub(super) async fn happen(
         FaultKind::Loss | FaultKind::Delay | FaultKind::Jitter | FaultKind::Duplicate | FaultKind::RateLimit => {
             disturb(kind, arena, lasts, random).await
         }
+        FaultKind::Flapping => flapping::happen(arena, lasts, random).await,
         FaultKind::Reset => reset(arena, lasts, random).await,
         _ => cut(kind, arena, lasts, random).await,
     }
@@ -38,7 +44,9 @@ async fn cut(kind: FaultKind, arena: &Arena, lasts: Duration, random: &mut StdRn
     let Some(_network) = arena.try_hold(Hold::Network) else { return Ok(FaultOutcome::NotNow("the network is taken")) };
     let mut nodes = arena.cluster.active();
     nodes.shuffle(random);
-    nodes.sort_by_key(|id| Some(*id) != arena.victim);
+    if let Some(victim) = arena.victim {
+        nodes.sort_by_key(|id| (*id != victim, *id != arena.neighbour(victim)));
+    }
     let switch = arena.cluster.network().switch();
     let Some(target) = apply_cut(kind, arena, switch, &nodes, random) else {
         return Ok(FaultOutcome::NotNow("no such node is known"));
@@ -95,6 +103,21 @@ fn apply_cut(kind: FaultKind, arena: &Arena, switch: &Switch, nodes: &[NodeId], 
         FaultKind::OneWayLink => {
             switch.set(port(nodes[0]), port(nodes[1]), LinkRules::cut());
             Some(format!("node {} cannot send to node {}", nodes[0], nodes[1]))
+        }
+        FaultKind::ZoneCut => {
+            let [one, other] = [nodes[0], arena.neighbour(nodes[0])].map(|id| arena.cluster.zone_of(id));
+            apart(&one, &other);
+            Some(format!("{} | {}", list(&one), list(&other)))
+        }
+        FaultKind::ThinLink => {
+            let thin = LinkRules {
+                rate: Some(THIN_RATE),
+                rate_shared_at: Some(port(nodes[0])),
+                backlog_max: Some(THIN_BACKLOG),
+                ..LinkRules::default()
+            };
+            nodes[1..].iter().for_each(|other| switch.set_both(port(nodes[0]), port(*other), thin));
+            Some(named(&nodes[..1]))
         }
         FaultKind::SmallMtu => {
             let narrow = LinkRules { frame_bytes_max: Some(1_280), ..LinkRules::default() };

@@ -12,8 +12,8 @@ use thalweg_checker::{Outcome, RetentionChange};
 use thalweg_client::{CallError, Cluster, NodeId, ShardDescription};
 use tokio::time::Instant;
 
-use super::FaultKind;
 use super::arena::{Arena, FaultOutcome, Hold, named};
+use super::{FaultKind, shrink};
 use crate::cluster::READY_TIMEOUT;
 
 /// Limits of the number of shards: above them shards are only merged, below them only split.
@@ -44,6 +44,7 @@ pub(super) async fn happen(
         FaultKind::Transfer => transfer(arena, random).await,
         FaultKind::Drain => drain(arena, lasts, random).await,
         FaultKind::AddNode => add_node(arena, lasts).await,
+        FaultKind::Shrink => shrink::happen(arena).await,
         FaultKind::Retention => retention(arena, lasts).await,
         _ => reshard(kind, arena, random).await,
     }
@@ -143,7 +144,7 @@ where
     Ok(())
 }
 
-async fn join(arena: &Arena) -> anyhow::Result<NodeId> {
+pub(super) async fn join(arena: &Arena) -> anyhow::Result<NodeId> {
     let id = arena.cluster.free_id();
     arena.cluster.add_node(id).await?;
     arena.observer.add_node(id);

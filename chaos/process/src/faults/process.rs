@@ -7,8 +7,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
 
-use super::FaultKind;
 use super::arena::{Arena, FaultOutcome, Hold, named};
+use super::{FaultKind, exhaustion};
 use crate::cluster::READY_TIMEOUT;
 
 /// Range of a pause that is too short for an election, in milliseconds.
@@ -31,6 +31,7 @@ pub(super) async fn happen(
     match kind {
         FaultKind::KillAll => kill_all(arena, lasts).await,
         FaultKind::OldKeyFile => old_key_file(arena, lasts, random).await,
+        FaultKind::NoFiles => exhaustion::no_files(arena, lasts, random).await,
         FaultKind::Stop => stop(arena, lasts, random).await,
         FaultKind::PauseShort | FaultKind::PauseLeader => pause(kind, arena, lasts, random).await,
         FaultKind::StarveCpu => starve(arena, lasts, random).await,

@@ -5,7 +5,6 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -16,8 +15,9 @@ use rand::seq::IndexedRandom;
 use rustix::process::Signal;
 use thalweg_sandbox::segment::{self, HEADER_BYTES};
 
-use super::arena::{Arena, FaultOutcome, Hold, named};
-use super::{FaultKind, operations};
+use super::arena::{Arena, FaultOutcome, Hold, NO_NODE, named};
+use super::syscalls::{self, Injection};
+use super::{FaultKind, dead_disk, exhaustion, operations};
 use crate::net::{CLIENTS, LinkRules};
 use crate::node::{Node, port};
 
@@ -36,7 +36,6 @@ const NOTICED: &str = "acknowledged data may be missing on this node";
 /// durable. It is more than a node writes within 100 ms.
 const UNSETTLED_BLOCKS: usize = 256;
 
-const NO_NODE: FaultOutcome = FaultOutcome::NotNow("no node is free");
 const NOTHING_YET: FaultOutcome = FaultOutcome::NotNow("there is nothing yet that could be damaged");
 const DISKS_TAKEN: FaultOutcome = FaultOutcome::NotNow("another disk is being repaired");
 
@@ -57,6 +56,10 @@ pub(super) async fn happen(
         | FaultKind::SlowDisk
         | FaultKind::DiskFullAll
         | FaultKind::SlowDiskAll => hinder(kind, arena, lasts, random).await,
+        FaultKind::NoInodes => exhaustion::no_inodes(arena, lasts, random).await,
+        FaultKind::ReadError | FaultKind::ReadHang => syscalls::break_reads(kind, arena, lasts, random).await,
+        FaultKind::SlowQuorum => syscalls::slow_quorum(arena, lasts, random).await,
+        FaultKind::DeadDisk => dead_disk::happen(arena, lasts, random).await,
         FaultKind::ReadOnly => read_only(arena, lasts, random).await,
         FaultKind::Wipe => operations::wipe(arena, random).await,
         _ => damage(kind, arena, lasts, random).await,
@@ -122,10 +125,9 @@ async fn failing_calls(
 ) -> anyhow::Result<FaultOutcome> {
     let Some(mut node) = arena.any_node(random, |_| true) else { return Ok(NO_NODE) };
     let calls = if kind == FaultKind::WriteError { "pwrite64,pwritev" } else { "fdatasync" };
-    let mut strace = fail(&node, calls)?;
+    let injection = Injection::fail(arena, &node, calls)?;
     let ended = node.wait_ended().await;
-    let _ = strace.kill();
-    strace.wait()?;
+    drop(injection);
     let status = ended.with_context(|| format!("a node continued although its {calls} failed"))?;
     if status.success() {
         arena.recorder.violation(format!("node {}: {calls} failed, but it ended with success", node.id()));
@@ -133,16 +135,6 @@ async fn failing_calls(
     tokio::time::sleep(lasts).await;
     arena.restart(&mut node).await?;
     Ok(FaultOutcome::Happened(named(&[node.id()])))
-}
-
-/// Makes the given system calls of a node fail with an I/O error.
-fn fail(node: &Node, calls: &str) -> anyhow::Result<Child> {
-    let process = node.process_id().context("the node does not run")?;
-    let mut strace = Command::new("strace");
-    strace.args(["-f", "-qq", "-o", "/dev/null", "-p", &process.to_string()]);
-    strace.args(["-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:error=EIO")]);
-    strace.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    strace.spawn().context("cannot start strace")
 }
 
 async fn hinder(kind: FaultKind, arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow::Result<FaultOutcome> {

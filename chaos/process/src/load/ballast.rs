@@ -13,11 +13,21 @@ use crate::cluster::Cluster;
 const RECORD_BYTES: usize = 64 * 1024;
 const RECORDS_PER_MIB: u32 = 16;
 
-/// An amount of data, which is spread evenly over the shards.
+/// An amount of data, which is spread evenly over some shards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ballast {
     pub(crate) mib: u32,
     pub(crate) mib_per_second: u32,
+    pub(crate) shards: Shards,
+}
+
+/// The shards that receive the data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Shards {
+    All,
+    One,
+    /// Those that the node with the fault leads at the start.
+    OfVictim,
 }
 
 pub(crate) fn stream() -> StreamName {
@@ -32,15 +42,19 @@ pub(crate) async fn create(cluster: &Cluster) -> anyhow::Result<()> {
 
 impl Ballast {
     /// More than the switch and the nodes on one machine can handle, without an end.
-    pub(crate) const FLOOD: Ballast = Ballast { mib: u32::MAX, mib_per_second: 400 };
+    pub(crate) const FLOOD: Ballast = Ballast { mib: u32::MAX, mib_per_second: 400, shards: Shards::All };
 
-    /// Writes the data to the shards that `leader` leads now, or to all shards.
+    /// Writes the data.
     ///
     /// Each shard has its own producer, so that a blocked shard does not slow the others down.
-    pub(crate) async fn write(self, cluster: &Cluster, leader: Option<NodeId>) -> anyhow::Result<()> {
+    pub(crate) async fn write(self, cluster: &Cluster, victim: Option<NodeId>) -> anyhow::Result<()> {
         let client = cluster.client(Duration::from_secs(10));
         let mut shards = client.streams().list_shards(&stream(), ListShards::default()).await?;
-        shards.retain(|shard| leader.is_none() || shard.leader == leader);
+        match self.shards {
+            Shards::All => {}
+            Shards::One => shards.truncate(1),
+            Shards::OfVictim => shards.retain(|shard| shard.leader == victim),
+        }
         anyhow::ensure!(!shards.is_empty(), "the node leads no shard of the ballast");
         let count = shards.len() as u32;
         let mut data = vec![0u8; RECORD_BYTES];

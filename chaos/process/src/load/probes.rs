@@ -5,9 +5,11 @@
 //!
 //! Holds: a wait lasts from a probe's first attempt until its next success, however many attempts fail in between.
 
+mod backlog;
 mod grpc;
 mod kafka;
 mod kinesis;
+mod times;
 mod waits;
 
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use thalweg_checker::{Hash, Outcome, Place, Producer, Read, Seen, Start, Write};
 use thalweg_client::{Record, ShardDescription, ShardId, StreamName};
@@ -24,6 +27,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, sleep, timeout};
 
 use self::waits::Waits;
 pub(crate) use self::waits::{Api, Operation, Probe, Wait};
+use crate::cluster::Cluster;
 use crate::faults::Arena;
 use crate::record::Recorder;
 
@@ -82,6 +86,24 @@ impl Probes {
             kinesis::start(&mut probes, *node, pace)?;
         }
         Ok(probes)
+    }
+
+    /// Adds probes that read the oldest records. They start after a second.
+    pub(crate) fn read_backlog(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
+        backlog::start(self, cluster)
+    }
+
+    /// Checks arrival times and reads by time, for every shard and through every node.
+    pub(crate) async fn check_times(&self, cluster: &Cluster, when: &str) {
+        let shared = &*self.shared;
+        let check = async |node, shard| {
+            let checked = async { times::check(&kinesis::Kinesis::new(shared, node)?, shard).await };
+            if let Err(error) = checked.await {
+                shared.recorder.violation(format!("{when}, {shard} through node {node}: {error:#}"));
+            }
+        };
+        let nodes = cluster.ids();
+        join_all(shared.shards.iter().flat_map(|shard| nodes.iter().map(|node| check(*node, shard.id)))).await;
     }
 
     /// Waits until every probe has succeeded again.

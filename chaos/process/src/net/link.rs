@@ -6,6 +6,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
+use super::Port;
+
 /// A frame that would wait longer than this on a slow link is dropped, as if a buffer were full.
 const BACKLOG_MAX: Duration = Duration::from_millis(500);
 
@@ -26,6 +28,10 @@ pub(crate) struct LinkRules {
     pub(crate) jitter: Duration,
     /// Bytes a second.
     pub(crate) rate: Option<u64>,
+    /// If set, the rate applies to the sum of all such links from this port, and to the sum of those to it.
+    pub(crate) rate_shared_at: Option<Port>,
+    /// Replaces [`BACKLOG_MAX`].
+    pub(crate) backlog_max: Option<Duration>,
 }
 
 impl LinkRules {
@@ -50,7 +56,7 @@ impl LinkRules {
         let mut leaves = now;
         if let Some(rate) = self.rate {
             leaves = now.max(*free_at);
-            if leaves > now + BACKLOG_MAX {
+            if leaves > now + self.backlog_max.unwrap_or(BACKLOG_MAX) {
                 return Vec::new();
             }
             *free_at = leaves + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);

@@ -48,7 +48,8 @@ impl std::fmt::Debug for Shared {
 struct State {
     ports: HashMap<Port, Arc<Tun>>,
     links: HashMap<(Port, Port), LinkRules>,
-    free_at: HashMap<(Port, Port), Instant>,
+    /// For each queue, by its source and destination. `None` stands for all ports that share a rate.
+    free_at: HashMap<(Option<Port>, Option<Port>), Instant>,
     random: StdRng,
     /// Number of frames that a rule dropped, duplicated or delayed.
     touched: u64,
@@ -150,7 +151,8 @@ impl Switch {
 impl State {
     fn arrivals(&mut self, from: Port, to: Port, bytes: usize, now: Instant) -> Vec<Instant> {
         let Some(link) = self.links.get(&(from, to)) else { return vec![now] };
-        let free_at = self.free_at.entry((from, to)).or_insert(now);
+        let end = |port| link.rate_shared_at.is_none_or(|shared| shared == port).then_some(port);
+        let free_at = self.free_at.entry((end(from), end(to))).or_insert(now);
         let arrivals = link.arrivals(bytes, now, free_at, &mut self.random);
         if arrivals != [now] {
             self.touched += 1;

@@ -1,21 +1,20 @@
 //! One case on a cluster of its own: probes start, the fault begins, and the cluster is examined before it ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::ValueEnum;
 use futures::future::{join_all, pending};
-use serde_json::Value;
 use thalweg_client::{ListShards, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::cases::{Case, Condition, Victim};
+use super::status::{blames_healthy_node, problems};
 use crate::faults::{Arena, FaultKind};
 use crate::live::Live;
-use crate::load::ballast;
+use crate::load::ballast::{self, Ballast, Shards};
 use crate::load::probes::{Api, Operation, Probes, Wait};
 use crate::nemesis::{Fault, Nemesis};
 use crate::node;
@@ -35,6 +34,12 @@ const CALM: Duration = Duration::from_secs(2);
 const SPREAD_WITHIN: Duration = Duration::from_secs(90);
 /// The API does not show the controller's term, so its elections are counted by this message.
 const LEADS_CONTROLLER: &str = "this node now leads the controller";
+
+/// Displaces all earlier records from a node's cache (32 MiB) and from its write buffer (64 MiB).
+const DISPLACEMENT: Ballast = Ballast { mib: 96, mib_per_second: 12, shards: Shards::All };
+
+/// Creating files takes long, so all inodes but these are used up before the fault.
+const SPARE_INODES: u64 = 500;
 
 /// What the affected node leads before the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -83,16 +88,22 @@ impl Trial {
             load = {{ records_per_second = 40, idempotent = 1, retrying = 0, slow = 0, fan_out = 0, catch_up = 0 }}
             [cluster]
             nodes = {nodes}
+            zones = {zones}
             shards = {nodes}
             topic = true
             encrypted = {encrypted}
-            disk_mib = 6144
+            clocks = {clocks}
+            disk_mib = {disk_mib}
             settings = {{ memory_bytes = "{memory}" }}
             "#,
             about = kind.about(),
             name = kind.name(),
             secs = self.lasts.as_secs(),
             nodes = self.nodes,
+            zones = if self.nodes.is_multiple_of(3) { 3 } else { self.nodes },
+            clocks = kind.needs_clocks(),
+            // A small disk has few inodes.
+            disk_mib = if kind == FaultKind::NoInodes { 1_024 } else { 6_144 },
             // The write queue grows with the memory. Otherwise the nodes have the default of the Helm chart.
             memory = if kind == FaultKind::StalledDisk { "256MiB" } else { "2GiB" },
             encrypted = kind == FaultKind::OldKeyFile,
@@ -120,22 +131,31 @@ impl Trial {
 
     async fn play(&self, mut arena: Arena, scenario: &Scenario) -> anyhow::Result<(Vec<Fault>, String)> {
         ballast::create(&arena.cluster).await?;
-        let probes = Probes::start(&arena)?;
+        let mut probes = Probes::start(&arena)?;
         probes.wait_working().await?;
+        if self.case.reads_backlog() {
+            DISPLACEMENT.write(&arena.cluster, None).await?;
+        }
         let victim = self.choose_victim(&arena).await?;
+        if self.case.kind == FaultKind::NoInodes {
+            arena.cluster.node(victim.node).lock().await.disk().use_up_inodes(SPARE_INODES).await?;
+        }
         arena.victim = Some(victim.node);
         let arena = Arc::new(arena);
         let terms_before = sum_of_terms(&arena).await?;
 
         eprintln!("{}: the fault begins: {victim:?}", jiff::Timestamp::now());
         let began = arena.recorder.elapsed();
+        if self.case.reads_backlog() {
+            probes.read_backlog(&arena.cluster)?;
+        }
         let mut nemesis = Nemesis::start(scenario, arena.clone(), 1, Instant::now() + CALM);
         let observed = async {
             let waits = async {
                 sleep(self.lasts).await;
                 probes.waits(began)
             };
-            tokio::join!(waits, self.examine(&arena, &victim))
+            tokio::join!(waits, self.examine(&arena, &victim, &probes))
         };
         let (waits, status) = tokio::select! {
             observed = observed => observed,
@@ -146,6 +166,9 @@ impl Trial {
         eprintln!("{}: the fault has ended: {faults:?}", jiff::Timestamp::now());
 
         judge_waits(&arena, &victim, &waits);
+        if self.case.kind.needs_clocks() {
+            probes.check_times(&arena.cluster, "after the fault").await;
+        }
         sleep(CALM).await;
         let elections = sum_of_terms(&arena).await?.saturating_sub(terms_before);
         if victim.condition == Condition::LikeAllOthers && elections > 0 {
@@ -177,7 +200,8 @@ impl Trial {
             let fits = |node: &NodeId| (view.controller == Some(*node)) == (self.leads == Leads::Controller);
             if let Some(node) = view.leaders().into_keys().find(fits).filter(|_| is_calm) {
                 let shards = view.open_shards().filter(|shard| shard.leader == Some(node)).map(|shard| shard.id);
-                return Ok(Victim { node, condition: self.case.condition, shards: shards.collect() });
+                let neighbour = arena.neighbour(node);
+                return Ok(Victim { node, neighbour, condition: self.case.condition, shards: shards.collect() });
             }
             anyhow::ensure!(Instant::now() < deadline, "the leaders are not stable and even: {:?}", view.leaders());
         }
@@ -185,9 +209,8 @@ impl Trial {
 
     /// Never returns.
     async fn write_ballast<T>(&self, arena: &Arena) -> T {
-        let leader = arena.victim.filter(|_| self.case.condition != Condition::LikeAllOthers);
         if let Some(ballast) = self.case.ballast
-            && let Err(error) = ballast.write(&arena.cluster, leader).await
+            && let Err(error) = ballast.write(&arena.cluster, arena.victim).await
         {
             arena.recorder.violation(format!("the ballast was not written: {error:#}"));
         }
@@ -195,21 +218,52 @@ impl Trial {
     }
 
     /// Checks every running node shortly before the fault ends. Returns what `status` says through a healthy node.
-    async fn examine(&self, arena: &Arena, victim: &Victim) -> String {
+    async fn examine(&self, arena: &Arena, victim: &Victim, probes: &Probes) -> String {
         sleep(self.lasts.saturating_sub(EXAMINATION)).await;
         let mut nodes = arena.cluster.ids();
         nodes.retain(|node| *node != victim.node);
-        nodes.extend((!victim.condition.has_stopped()).then_some(victim.node));
+        nodes.retain(|node| *node != victim.neighbour || victim.condition != Condition::Needed);
+        nodes.extend(victim.condition.responds().then_some(victim.node));
+        let view = arena.view();
+        let leads = view.controller == Some(victim.node) || view.leaders().contains_key(&victim.node);
+        if victim.condition == Condition::Unusable && leads {
+            arena.recorder.violation(format!("node {} has not handed over", victim.node));
+        }
         let examine = async |node| {
             check_role(arena, victim, node).await;
             self.check_status(arena, victim, node).await
         };
-        join_all(nodes.into_iter().map(examine)).await.swap_remove(0)
+        let check_times = async {
+            if self.case.kind.needs_clocks() {
+                probes.check_times(&arena.cluster, "during the fault").await;
+            }
+        };
+        tokio::join!(join_all(nodes.into_iter().map(examine)), check_times).0.swap_remove(0)
+    }
+
+    /// The nodes to which `status` may attribute a problem.
+    fn faulty_nodes(&self, arena: &Arena, victim: &Victim) -> BTreeSet<NodeId> {
+        let pair = [victim.node, victim.neighbour];
+        match self.case.kind {
+            FaultKind::Flood | FaultKind::HotShard => BTreeSet::new(),
+            FaultKind::SlowDiskAll | FaultKind::DiskFullAll => arena.cluster.ids().into_iter().collect(),
+            FaultKind::LinkDown | FaultKind::OneWayLink | FaultKind::SlowQuorum => pair.into(),
+            FaultKind::ZoneCut => pair.into_iter().flat_map(|node| arena.cluster.zone_of(node)).collect(),
+            _ => [victim.node].into(),
+        }
     }
 
     async fn check_status(&self, arena: &Arena, victim: &Victim, via: NodeId) -> String {
-        let problems = problems(arena, via).await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+        let problems = problems(&arena.cluster, via).await.unwrap_or_else(|error| vec![format!("{error:#}")]);
         eprintln!("status through node {via}: {problems:#?}");
+        let faulty = self.faulty_nodes(arena, victim);
+        // On the small nodes of this case, the probes themselves use up their share of the memory for responses.
+        let is_expected =
+            |problem: &str| self.case.kind == FaultKind::StalledDisk && problem.contains("pool `answers`");
+        for problem in problems.iter().filter(|problem| blames_healthy_node(problem, &faulty) && !is_expected(problem))
+        {
+            arena.recorder.violation(format!("`status` through node {via} blames a healthy node: {problem}"));
+        }
         if let Some(problem) = problems.iter().find(|problem| self.case.is_named_by(problem, victim.node)) {
             return problem.clone();
         }
@@ -263,14 +317,6 @@ async fn check_role(arena: &Arena, victim: &Victim, id: NodeId) {
             }
         }
     }
-}
-
-async fn problems(arena: &Arena, via: NodeId) -> anyhow::Result<Vec<String>> {
-    let output = arena.cluster.command(via, "status -o json").await?;
-    let failed = || format!("`status` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    let mut status: Value = serde_json::from_slice(&output.stdout).with_context(failed)?;
-    let lists = ["problems", "warnings"].map(|field| status[field].take());
-    Ok(serde_json::from_value::<Vec<Vec<String>>>(lists.into()).with_context(failed)?.concat())
 }
 
 /// Rises by one with each election of the controller or of a shard.

@@ -19,7 +19,17 @@ use crate::node::public_address;
 /// How long a node may try to write a request: the delivery deadline of the libraries.
 const PUT_TIMEOUT_MS: u32 = 30_000;
 
-type Service = PlainRecordServiceClient<Channel>;
+pub(super) type Service = PlainRecordServiceClient<Channel>;
+
+pub(super) fn connect(node: NodeId) -> anyhow::Result<Service> {
+    Ok(Service::new(Endpoint::new(format!("http://{}", public_address(node)))?.connect_lazy()))
+}
+
+/// The request to follow the whole stream from its oldest records.
+pub(super) fn from_horizon(shared: &Shared) -> FollowRequest {
+    let start = Some(GroupStart { at: Some(group_start::At::TrimHorizon(true)) });
+    FollowRequest { stream_name: shared.stream.to_string(), start, ..FollowRequest::default() }
+}
 
 pub(super) fn start_native(Probes { shared, writers, readers }: &mut Probes, client: Client) {
     let probe = |operation, shard| Probe { api: Api::Native, operation, via: None, shard };
@@ -55,7 +65,7 @@ pub(super) fn start_plain(
     node: NodeId,
     pace: Pace,
 ) -> anyhow::Result<()> {
-    let service = Service::new(Endpoint::new(format!("http://{}", public_address(node)))?.connect_lazy());
+    let service = connect(node)?;
     for shard in &shared.shards {
         let probe = |operation| Probe { api: Api::Plain, operation, via: Some(node), shard: shard.id };
         let request = PutRequest {
@@ -110,8 +120,7 @@ impl Put for PlainProducer {
 /// Follows the whole stream, and resumes at the same node after an error.
 async fn follow(shared: Arc<Shared>, mut service: Service, node: NodeId) {
     let probe = |shard| Probe { api: Api::Plain, operation: Operation::Read, via: Some(node), shard };
-    let start = Some(GroupStart { at: Some(group_start::At::TrimHorizon(true)) });
-    let request = FollowRequest { stream_name: shared.stream.to_string(), start, ..FollowRequest::default() };
+    let request = from_horizon(&shared);
     let mut pages = BTreeMap::new();
     let mut positions = BTreeMap::new();
     loop {

@@ -47,13 +47,20 @@ fn probe(operation: Operation, shard: ShardId) -> Probe {
     Probe { api: Api::Kafka, operation, via: None, shard }
 }
 
-pub(super) fn start(Probes { shared, writers, readers }: &mut Probes, nodes: &[NodeId]) -> anyhow::Result<()> {
+/// A `kcat` command that knows these brokers.
+pub(super) fn command(nodes: &[NodeId]) -> Command {
     let brokers = nodes.iter().map(|node| public_address(*node)).collect::<Vec<_>>().join(",");
+    let mut kcat = Command::new("kcat");
+    // `-E` continues while no node answers, and `-F` keeps a personal configuration out.
+    kcat.args(["-F", "/dev/null", "-E", "-u", "-b", &brokers]).kill_on_drop(true);
+    kcat
+}
+
+pub(super) fn start(Probes { shared, writers, readers }: &mut Probes, nodes: &[NodeId]) -> anyhow::Result<()> {
     let topic = shared.stream.to_string();
     let kcat = |arguments: &[&str], stderr: Stdio| {
-        let mut kcat = Command::new("kcat");
-        // `-E` continues while no node answers, and `-F` keeps a personal configuration out.
-        kcat.args(["-F", "/dev/null", "-E", "-u", "-b", &brokers]).args(arguments).kill_on_drop(true);
+        let mut kcat = command(nodes);
+        kcat.args(arguments);
         kcat.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).spawn().context("cannot start kcat")
     };
     for shard in &shared.shards {

@@ -13,15 +13,14 @@ use super::{ATTEMPT_TIMEOUT, Api, Operation, Pace, Pages, Probe, Probes, Put, RE
 use crate::node::public_address;
 
 #[derive(Clone)]
-struct Kinesis {
+pub(super) struct Kinesis {
     http: reqwest::Client,
     url: String,
     stream: String,
 }
 
 pub(super) fn start(Probes { shared, writers, readers }: &mut Probes, node: NodeId, pace: Pace) -> anyhow::Result<()> {
-    let http = reqwest::Client::builder().no_proxy().tls_built_in_root_certs(false).timeout(ATTEMPT_TIMEOUT).build()?;
-    let kinesis = Kinesis { http, url: format!("http://{}/", public_address(node)), stream: shared.stream.to_string() };
+    let kinesis = Kinesis::new(shared, node)?;
     for shard in &shared.shards {
         let probe = |operation| Probe { api: Api::Kinesis, operation, via: Some(node), shard: shard.id };
         writers.spawn(shared.clone().write(probe(Operation::Write), pace, kinesis.clone()));
@@ -43,6 +42,12 @@ impl Put for Kinesis {
 }
 
 impl Kinesis {
+    pub(super) fn new(shared: &Shared, node: NodeId) -> anyhow::Result<Kinesis> {
+        let http =
+            reqwest::Client::builder().no_proxy().tls_built_in_root_certs(false).timeout(ATTEMPT_TIMEOUT).build()?;
+        Ok(Kinesis { http, url: format!("http://{}/", public_address(node)), stream: shared.stream.to_string() })
+    }
+
     async fn call(&self, operation: &str, request: Value) -> anyhow::Result<Value> {
         let post = self.http.post(&self.url).header("content-type", "application/x-amz-json-1.1");
         let post = post.header("x-amz-target", format!("Kinesis_20131202.{operation}"));
@@ -72,22 +77,34 @@ impl Kinesis {
         }
     }
 
-    async fn page(&self, shard: ShardId, iterator: &mut Value) -> anyhow::Result<Vec<Seen>> {
-        if iterator.is_null() {
-            let request =
-                json!({"StreamName": self.stream, "ShardId": shard.to_string(), "ShardIteratorType": "TRIM_HORIZON"});
-            *iterator = self.call("GetShardIterator", request).await?["ShardIterator"].take();
-        }
+    /// Returns an iterator at the position that the fields of `request` specify.
+    pub(super) async fn iterator(&self, shard: ShardId, mut request: Value) -> anyhow::Result<Value> {
+        request["StreamName"] = self.stream.as_str().into();
+        request["ShardId"] = shard.to_string().into();
+        Ok(self.call("GetShardIterator", request).await?["ShardIterator"].take())
+    }
+
+    /// Reads one page, and advances the iterator.
+    pub(super) async fn records(&self, iterator: &mut Value) -> anyhow::Result<Vec<Value>> {
         let mut page = self.call("GetRecords", json!({"ShardIterator": iterator})).await?;
         *iterator = page["NextShardIterator"].take();
+        serde_json::from_value(page["Records"].take()).context("the page has no `Records`")
+    }
+
+    /// Like [`Kinesis::records`]. Without an iterator, it starts at the oldest record.
+    pub(super) async fn page(&self, shard: ShardId, iterator: &mut Value) -> anyhow::Result<Vec<Seen>> {
+        if iterator.is_null() {
+            *iterator = self.iterator(shard, json!({"ShardIteratorType": "TRIM_HORIZON"})).await?;
+        }
+        let records = self.records(iterator).await?;
         let decode = |record| {
             let data = BASE64.decode_to_vec(field(record, "Data")?)?;
             seen(field(record, "SequenceNumber")?, field(record, "PartitionKey")?, &data)
         };
-        page["Records"].as_array().context("the page has no `Records`")?.iter().map(decode).collect()
+        records.iter().map(decode).collect()
     }
 }
 
-fn field<'a>(object: &'a Value, name: &str) -> anyhow::Result<&'a str> {
+pub(super) fn field<'a>(object: &'a Value, name: &str) -> anyhow::Result<&'a str> {
     object[name].as_str().with_context(|| format!("`{name}` is missing in {object}"))
 }

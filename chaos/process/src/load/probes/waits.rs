@@ -21,6 +21,8 @@ pub(crate) enum Operation {
     Read,
     /// A read as a member of a consumer group.
     GroupRead,
+    /// A read of the oldest records by a new reader.
+    BacklogRead,
 }
 
 /// One kind of call to one shard.
