@@ -92,7 +92,7 @@ impl NodeContext {
             true => Fitness::DiskFull,
             // A node that can call no peer does not know that they are running, and finds no fault with itself.
             false if is_one_way => Fitness::PartlyUnreachable,
-            false if is_unsteady => Fitness::Recovering,
+            false if is_unsteady => Fitness::Unsteady,
             false if condition.is_some() || self.peers.is_up(id) => Fitness::Fit,
             false => Fitness::Down,
         };
@@ -119,12 +119,17 @@ impl RaftCore {
         self.node.peers.is_up(node) && !self.node.peers.suspends(node, self.id)
     }
 
-    /// Whether this replica votes with others, and those of them that are fitter than `limit` are no majority.
-    fn is_needed(&self, limit: Fitness) -> bool {
+    /// Whether this replica votes with others, and those cannot store records with a majority of their own.
+    fn is_needed(&self) -> bool {
         let voters = self.voters();
-        let others = voters.iter().filter(|voter| voter.id != self.node.id);
-        let able = others.clone().filter(|voter| voter.node < limit).count();
-        (1..voters.len()).contains(&others.count()) && 2 * able <= voters.len()
+        let others = Vec::from_iter(voters.iter().filter(|voter| voter.id != self.node.id));
+        let able = Vec::from_iter(others.iter().filter(|voter| voter.node < Fitness::DiskFull).map(|voter| voter.id));
+        let reaches = |from, to| from == to || self.node.condition(from).is_none_or(|condition| condition.reaches(to));
+        let could_lead = |leader: &NodeId| {
+            2 * able.iter().filter(|other| reaches(*leader, **other) && reaches(**other, *leader)).count()
+                > voters.len()
+        };
+        (1..voters.len()).contains(&others.len()) && !able.iter().any(could_lead)
     }
 
     /// Whether this replica and the other voters without a fault are a majority, so that a slow commit is this node's fault.
@@ -136,7 +141,7 @@ impl RaftCore {
             now.membership_config != now.committed_membership_config
         };
         let voters = self.voters();
-        let fit = voters.iter().filter(|voter| voter.id == self.node.id || voter.node <= Fitness::Recovering);
+        let fit = voters.iter().filter(|voter| voter.id == self.node.id || voter.node < Fitness::Slow);
         !is_changing && voters.len() > 1 && 2 * fit.count() > voters.len()
     }
 
@@ -172,6 +177,13 @@ impl Group {
         rule::successors(core.own_voter(), &core.voters())
     }
 
+    /// Whether another voter's node is running and can read its disk.
+    pub(crate) fn has_other_reader(&self) -> bool {
+        let core = &self.replica().core;
+        let can_read = |voter: &Voter| voter.node < Fitness::Stopping && voter.node != Fitness::OldRecordsUnreadable;
+        core.voters().iter().any(|voter| voter.id != core.node.id && can_read(voter))
+    }
+
     /// Whether readers fare better at `leader` than at this replica.
     pub(crate) fn is_less_fit_than(&self, leader: NodeId) -> bool {
         let core = &self.replica().core;
@@ -182,7 +194,10 @@ impl Group {
     /// Whether this replica may hand over to `node` merely to balance the load.
     pub fn may_balance_to(&self, node: NodeId) -> bool {
         let core = &self.replica().core;
-        rule::may_balance(core.own_voter(), core.node.voter(node, core.id))
+        let own = core.own_voter();
+        // The election would have to wait for this replica's vote, which a failing disk saves late.
+        let is_risky = own.node != Fitness::Fit && core.is_needed();
+        !is_risky && rule::may_balance(own, core.node.voter(node, core.id))
     }
 }
 

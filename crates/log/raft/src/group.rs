@@ -151,18 +151,22 @@ impl Group {
         self.unless_reads_hang(indexes.first().copied().unwrap_or(0), reading).await.unwrap_or_default()
     }
 
-    /// Gives up a read that begins at `from` if reads from the disk hang, so that its client asks another replica. No
-    /// further read from the disk begins then, because each would block a thread.
+    /// Gives up a read that begins at `from` if reads from the disk hang, and its client can ask another replica. No
+    /// further such read begins then, because each would block a thread.
     async fn unless_reads_hang<T>(&self, from: u64, reading: impl Future<Output = T>) -> Option<T> {
         let reads_hang = &self.0.core.node.fitness.reads_hang;
         if *reads_hang.borrow() {
             let needs_no_disk = from > self.0.applier.last_applied() || self.0.log.cached(from, from + 1, 1).is_some();
-            return if needs_no_disk { Some(reading.await) } else { None };
+            return if needs_no_disk || !self.has_other_reader() { Some(reading.await) } else { None };
         }
+        let gives_up = async {
+            let hangs = reads_hang.subscribe().wait_for(|hangs| *hangs).await.is_ok();
+            hangs && self.has_other_reader()
+        };
         tokio::select! {
             biased;
             read = reading => Some(read),
-            _ = async { reads_hang.subscribe().wait_for(|hangs| *hangs).await.is_ok() } => None,
+            true = gives_up => None,
         }
     }
 

@@ -6,8 +6,9 @@
 //!
 //! Holds:
 //! * While more than half of the nodes that have ever reported their time are right, this clock is off by
-//!   at most [`OFFSET_MAX`] and the latency of a ping. A report stays valid while its node is silent.
-//! * If two clocks differ, the earlier one counts. Keeping records for too long does less harm than
+//!   at most [`OFFSET_MAX`] and the latency of a ping, or by [`TOLERANCE`] if their own clocks differ by more.
+//!   A report stays valid while its node is silent.
+//! * If two clocks differ by more than [`TOLERANCE`], the earlier one counts. Keeping records for too long does less harm than
 //!   deleting them too early.
 //! * The last time on which a majority agreed while this process runs is remembered. It advances with the
 //!   monotonic clock and counts like one more node. So a node stays right even if its only peer has a
@@ -75,10 +76,20 @@ impl AgreedClock {
 
     /// By how many milliseconds this node's own clock is ahead of the median of all members' clocks.
     pub fn offset_ms(&self) -> i64 {
+        let (own, others) = self.times_of_members();
+        own.0 as i64 - median(own, others).0 as i64
+    }
+
+    /// Whether most members' clocks show the same time, so that a clock with another time is the wrong one.
+    pub fn has_majority(&self) -> bool {
+        let (own, others) = self.times_of_members();
+        has_majority_near(median(own, others.clone()), own, &others)
+    }
+
+    fn times_of_members(&self) -> (UnixMillis, Vec<UnixMillis>) {
         let (own, members) = (self.own.now(), self.members.read());
         let peers = self.groups.peer_times().into_iter().filter(|(node, _)| members.contains(node));
-        let median = median(own, peers.map(|(_, time)| time).collect());
-        own.0 as i64 - median.0 as i64
+        (own, peers.map(|(_, time)| time).collect())
     }
 }
 
@@ -123,8 +134,14 @@ fn is_near(one: UnixMillis, other: UnixMillis, within: Duration) -> bool {
 
 /// The own time, or the median of all if the own time is far from it.
 fn agreed(own: UnixMillis, others: Vec<UnixMillis>) -> UnixMillis {
-    let median = median(own, others);
-    if is_near(own, median, OFFSET_MAX) { own } else { median }
+    let median = median(own, others.clone());
+    let within = if has_majority_near(median, own, &others) { OFFSET_MAX } else { TOLERANCE };
+    if is_near(own, median, within) { own } else { median }
+}
+
+/// Whether most clocks show the time of the median. Of two clocks that differ, either may be the right one.
+fn has_majority_near(median: UnixMillis, own: UnixMillis, others: &[UnixMillis]) -> bool {
+    2 * others.iter().chain([&own]).filter(|time| is_near(**time, median, OFFSET_MAX)).count() > others.len() + 1
 }
 
 /// Whether more than half of the members are near the median. `members` is their number, and `reported` are
@@ -166,6 +183,7 @@ mod tests {
     fn of_two_clocks_that_differ_the_earlier_counts() {
         assert_eq!(of(NOW + HOUR_MS, &[NOW]), NOW);
         assert_eq!(of(NOW, &[NOW + HOUR_MS]), NOW);
+        assert_eq!(of(NOW, &[NOW - 240_000]), NOW, "unless they are close enough for the expiry");
     }
 
     #[test]
@@ -230,7 +248,7 @@ mod tests {
         ) {
             let mut all: Vec<u64> = right.iter().map(|skew| NOW + skew).chain(wrong).collect();
             let own = all.swap_remove(own.index(all.len()));
-            prop_assert!(of(own, &all).abs_diff(NOW) <= 60_000 + OFFSET_MAX.as_millis() as u64);
+            prop_assert!(of(own, &all).abs_diff(NOW) <= 60_000 + TOLERANCE.as_millis() as u64);
         }
     }
 }

@@ -15,6 +15,8 @@ pub enum Fitness {
     Fit = 0,
     /// The node was unfit recently. It keeps its leaders, and gets others only from nodes that fail requests.
     Recovering = 10,
+    /// The node has disappeared repeatedly, according to its peers.
+    Unsteady = 15,
     /// The node's disk, its network or the commits of its shards are much slower than those of its peers.
     Slow = 20,
     /// The replica cannot serve some older records: it lacks their encryption key, has wrongly rejected them, or cannot
@@ -49,6 +51,7 @@ impl fmt::Display for Fitness {
         f.write_str(match self {
             Fitness::Fit => "is fit to lead",
             Fitness::Recovering => "has only just recovered from a fault",
+            Fitness::Unsteady => "has disappeared repeatedly",
             Fitness::Slow => "is much slower than its peers",
             Fitness::OldRecordsUnreadable => "cannot serve some older records",
             Fitness::RejectsClients => "rejects clients that other nodes accept",
@@ -100,9 +103,15 @@ pub(crate) struct Condition {
     /// The typical time to a commit when this node last led busy shards.
     #[prost(uint64, optional, tag = "16")]
     pub(crate) typical_commit_ms: Option<u64>,
+    /// The same, if the node has then given up its shards for that reason.
+    #[prost(uint64, optional, tag = "19")]
+    pub(crate) abandoned_commit_ms: Option<u64>,
     /// The peers that receive this node's entries late.
     #[prost(uint64, repeated, tag = "17")]
     pub(crate) lagging: Vec<u64>,
+    /// The peers that have disappeared repeatedly. They cannot tell that themselves.
+    #[prost(uint64, repeated, tag = "20")]
+    pub(crate) unsteady: Vec<u64>,
     /// How long the disk has been stalled or unreadable. `None` if it works.
     #[prost(uint64, optional, tag = "18")]
     pub(crate) disk_failed_ms: Option<u64>,

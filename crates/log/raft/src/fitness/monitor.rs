@@ -125,7 +125,12 @@ impl Monitor {
             (found.is_disk_stalled, Fitness::DiskStalled),
         ];
         let worst = faults.into_iter().filter_map(|(applies, fitness)| applies.then_some(fitness)).max();
-        let without_fault = if self.recovery.note(worst.is_some(), now) { Fitness::Recovering } else { Fitness::Fit };
+        let is_unsteady = sample.conditions().any(|(_, peer)| peer.unsteady.contains(&self.me.0));
+        let without_fault = match self.recovery.note(worst.is_some(), now) {
+            _ if is_unsteady => Fitness::Unsteady,
+            true => Fitness::Recovering,
+            false => Fitness::Fit,
+        };
         let Declared { unfit_replicas, closed_ports, .. } = &sample.declared;
         let ms = |delay: Duration| delay.as_millis() as u64;
         Condition {
@@ -141,7 +146,9 @@ impl Monitor {
             link_counts: sample.link_counts(self.me),
             slowest_read_ms: self.reads.delays.peak().map(ms),
             typical_commit_ms: self.commits.typical(now).map(ms),
+            abandoned_commit_ms: self.commits.abandoned(now).map(ms),
             lagging: sample.peers.iter().filter(|(_, peer)| peer.lags).map(|(node, _)| node.0).collect(),
+            unsteady: self.findings.unsteady_peers.iter().map(|node| node.0).collect(),
             disk_failed_ms: self.disk_failed_since.map(|since| ms(now - since)),
         }
     }

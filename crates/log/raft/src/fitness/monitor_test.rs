@@ -207,9 +207,15 @@ fn overload_makes_no_node_slow() {
 
 #[test]
 fn a_shard_that_is_slow_under_every_leader_is_not_passed_around() {
-    let mut cluster = Cluster::of(3);
-    assert_eq!(cluster.run(6, committing([Some(3_000), None, None])), [Slow, Fit, Fit]);
-    assert_eq!(cluster.run(300, committing([None, Some(3_000), None])), [Fit; 3]);
+    let led_by = |leader| {
+        move |id, sample: &mut Sample, _| {
+            sample.commit_delay = if id == leader { Some(ms(3_000)) } else { (id > 1).then_some(ms(0)) };
+            sample.peers.values_mut().for_each(|link| link.lags = id == leader);
+        }
+    };
+    let mut cluster = Cluster::of(6);
+    assert_eq!(cluster.run(6, led_by(0))[..2], [Slow, Fit]);
+    assert_eq!(cluster.run(300, led_by(1)), [Fit; 6]);
 }
 
 #[test]
@@ -226,6 +232,7 @@ fn a_node_that_keeps_disappearing_waits_ever_longer_for_leaders() {
             assert_eq!(cluster.monitors[1].findings.unsteady_peers, [NodeId(0)].into());
             assert!(cluster.monitors[0].findings.unsteady_peers.is_empty(), "its peers have not disappeared");
             waited += 1;
+            assert_eq!(cluster.run(0, |_, _, _| ()), [Unsteady, Fit, Fit], "so it hands over what it still leads");
         }
         assert_eq!(waited, wait);
     }

@@ -62,6 +62,8 @@ pub(super) struct Commits {
     proposed: VecDeque<(Instant, u64)>,
     last_typical: Option<(Instant, Duration)>,
     are_slow: bool,
+    /// Whether the node has led no busy shard since it was slow.
+    has_abandoned: bool,
 }
 
 impl Commits {
@@ -76,17 +78,29 @@ impl Commits {
         let bytes: u64 = self.proposed.iter().map(|(_, bytes)| bytes).sum();
         let is_overload = bytes >= BUSY_BYTES_PER_S * SUSTAINED_FOR.as_secs()
             || sample.of_peers(|peer| peer.typical_write_ms) >= Some(SLOW_FROM);
-        let limit =
-            SLOW_COMMIT_FROM.max(SLOWER_FACTOR * sample.of_peers(|peer| peer.typical_commit_ms).unwrap_or_default());
+        let of_former_leaders = sample.conditions().filter_map(|(_, peer)| peer.abandoned_commit_ms).max();
+        let of_peers = sample.of_peers(|peer| peer.typical_commit_ms).max(of_former_leaders.map(Duration::from_millis));
+        let limit = SLOW_COMMIT_FROM.max(SLOWER_FACTOR * of_peers.unwrap_or_default());
         let is_slow = sample.commit_delay.is_some() && self.delays.sustained() > Some(limit) && !is_overload;
         // Once it has handed over, the node commits nothing. If it cannot even follow, it could not lead either.
         let lags = sample.conditions().any(|(_, peer)| peer.lagging.contains(&me.0));
         let is_unproven = sample.commit_delay.is_none() && self.delays.sustained() > Some(limit);
-        self.are_slow = is_slow || (self.are_slow && (lags || is_unproven));
+        // If a successor is as slow, the cause was the shard's load.
+        let slowest_peer = sample.conditions().filter_map(|(_, peer)| peer.typical_commit_ms).max().unwrap_or(0);
+        let is_excused = sample.commit_delay.is_none()
+            && self.typical(now).is_some_and(|own| own <= SLOWER_FACTOR * Duration::from_millis(slowest_peer));
+        self.has_abandoned = sample.commit_delay.is_none() && (self.are_slow || self.has_abandoned);
+        self.are_slow = is_slow || (self.are_slow && (lags || is_unproven) && !is_excused);
         self.are_slow
     }
 
-    /// What the peers compare their commits with. It outlasts a handover, so that a slow shard is not passed around.
+    /// The typical commit of the shards that this node has given up. Their next leader is slow only if it is much slower
+    /// still, so that an overloaded shard is not passed around.
+    pub(super) fn abandoned(&self, now: Instant) -> Option<Duration> {
+        self.typical(now).filter(|_| self.has_abandoned)
+    }
+
+    /// What the peers compare their commits with.
     pub(super) fn typical(&self, now: Instant) -> Option<Duration> {
         self.last_typical.filter(|(at, _)| now < *at + FORGIVEN_AFTER).map(|(_, typical)| typical)
     }

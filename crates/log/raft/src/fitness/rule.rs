@@ -25,13 +25,13 @@ impl Voter {
 
 /// The voters to which `leader` should hand over, the fittest first. Equally fit voters keep their order.
 pub(crate) fn successors(leader: Voter, voters: &[Voter]) -> Vec<NodeId> {
-    let storing = voters.iter().filter(|voter| voter.node < Fitness::DiskFull).count();
+    let storing = voters.iter().filter(|voter| voter.id != leader.id && voter.node < Fitness::DiskFull).count();
     let is_better = |voter: &&Voter| match leader.fitness() {
         Fitness::Fit | Fitness::Recovering => false,
+        // Every other leader would have to wait for this replica too, and so would its election.
+        Fitness::Slow | Fitness::DiskFull if 2 * storing <= voters.len() => false,
         // Leading may be what makes a node slow, so a voter that was slow a moment ago would be slow again.
-        Fitness::Slow => voter.fitness() == Fitness::Fit,
-        // No leader can commit records without a majority that stores them.
-        Fitness::DiskFull if 2 * storing <= voters.len() => false,
+        Fitness::Unsteady | Fitness::Slow => voter.fitness() == Fitness::Fit,
         unfit => voter.fitness() < unfit,
     };
     let mut better: Vec<&Voter> = voters.iter().filter(|voter| voter.id != leader.id).filter(is_better).collect();
@@ -61,19 +61,20 @@ mod tests {
     fn an_unfit_leader_hands_over_to_the_fittest_voter() {
         assert_eq!(successors_of_first(&[DiskFull, Slow, Fit]), [3, 2]);
         assert_eq!(successors_of_first(&[PartlyUnreachable, PartlyUnreachable, Recovering]), [3]);
+        assert_eq!(successors_of_first(&[Unsteady, Recovering, Fit]), [3]);
         assert_eq!(successors_of_first(&[Stopping, Down, DiskFull]), [3]);
     }
 
     #[test]
     fn a_leader_stays_if_a_handover_would_not_help() {
-        for nodes in [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Recovering, Slow], [Recovering, Fit, Fit]] {
+        let needed = [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Fit, Down]];
+        for nodes in needed.into_iter().chain([[Slow, Recovering, Slow], [Recovering, Fit, Fit]]) {
             assert!(successors_of_first(&nodes).is_empty(), "{nodes:?}");
         }
     }
 
     fn voters() -> impl Strategy<Value = Vec<Voter>> {
-        let node =
-            prop::sample::select(vec![Fit, Fit, Recovering, Slow, PartlyUnreachable, DiskFull, DiskStalled, Down]);
+        let node = prop::sample::select(vec![Fit, Fit, Recovering, Unsteady, Slow, PartlyUnreachable, DiskFull, Down]);
         let replica = prop::sample::select(vec![Fit, Fit, OldRecordsUnreadable, KeyMissing]);
         prop::collection::vec((node, replica), 1..6).prop_map(|voters| {
             (0..).zip(voters).map(|(id, (node, replica))| Voter { id: NodeId(id), node, replica }).collect()

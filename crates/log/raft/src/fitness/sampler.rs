@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use thalweg_storage::NodeLog;
 use thalweg_types::GroupId;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -14,6 +15,9 @@ use super::recent::lower_median;
 use crate::Group;
 use crate::groups::Registry;
 use crate::log_io::read_entries;
+
+/// How many groups are read from after a read has failed.
+const OTHER_READS: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Sampler {
@@ -36,18 +40,20 @@ impl Sampler {
     pub(super) fn sample(&mut self, registry: &Registry) -> Sample {
         let node = &registry.node;
         // Checked first, so that the result of a read that has ended is among the following measurements.
-        let repeats_read = self.repeated_read.as_ref().is_some_and(|read| !read.is_finished());
+        let is_reading = self.repeated_read.as_ref().is_some_and(|read| !read.is_finished());
         let reads = node.log.take_read_pace();
-        // The readers leave with the leaders, so only this read can show whether the disk still fails.
-        if let Some((group, index)) = reads.failed.filter(|_| !repeats_read)
-            && let Some(log) = node.log.known_group(group)
-        {
-            self.repeated_read = Some(tokio::spawn(async move { drop(read_entries(&log, index, index + 1, 1).await) }));
+        if !is_reading {
+            // A node whose replicas were all rebuilt elsewhere has nothing to read, and must not seem repaired.
+            let has_shards = || registry.all().iter().any(|group| group.id() != GroupId::CONTROLLER);
+            match reads.failed {
+                Some(failed) => self.repeated_read = Some(tokio::spawn(read_again(node.log.clone(), failed))),
+                None => drop(self.repeated_read.take_if(|_| has_shards())),
+            }
         }
         Sample {
             pace: node.log.take_write_pace(),
             reads,
-            repeats_read,
+            repeats_read: self.repeated_read.is_some(),
             commit_delay: self.commit_delay(registry),
             proposed_bytes: node.fitness.proposed_bytes.swap(0, Relaxed),
             is_full: node.is_full(),
@@ -71,6 +77,19 @@ impl Sampler {
             delays.extend(delay.filter(|delay| delay.is_zero() || core.has_fit_majority()));
         }
         lower_median(delays.into_iter())
+    }
+}
+
+/// The readers leave with the leaders, so only these reads can show whether the disk still fails. The entry that has failed
+/// may be repaired or deleted by now, so the oldest entries of some groups are read too.
+async fn read_again(log: NodeLog, failed: (GroupId, u64)) {
+    let oldest = |group| Some((group, log.known_group(group)?.state().trimmed.map_or(0, |(index, _)| index + 1)));
+    let others = Vec::from_iter(log.groups().into_iter().filter_map(oldest).take(OTHER_READS));
+    for (group, index) in [failed].into_iter().chain(others) {
+        if let Some(log) = log.known_group(group) {
+            // The log notes the result.
+            drop(read_entries(&log, index, index + 1, 1).await);
+        }
     }
 }
 

@@ -64,7 +64,7 @@ pub(crate) async fn publish_condition(registry: Weak<Registry>) {
 }
 
 fn groups_in_need(registry: &Registry) -> Vec<u64> {
-    let needs_this_node = |group: &&Group| group.replica().core.is_needed(Fitness::DiskStalled);
+    let needs_this_node = |group: &&Group| group.replica().core.is_needed();
     registry.all().iter().filter(needs_this_node).map(|group| group.id().0).collect()
 }
 
