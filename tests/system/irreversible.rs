@@ -73,7 +73,7 @@ async fn a_new_disk_is_not_ready_while_a_survivor_pauses_or_after_its_own_restar
     let written = write(&cluster, 16_000).await;
     let [leader, lost, paused] = founders(&cluster.client()).await;
     let client = client_of(cluster.node(leader));
-    let rate = |rate| UpdateBalancingRequest { paused: None, catch_up_bytes_per_s: Some(rate) };
+    let rate = |rate| UpdateBalancingRequest { catch_up_bytes_per_s: Some(rate), ..Default::default() };
     // The rebuild of 8 MB takes more than a minute.
     update_balancing(&client, rate(100_000)).await;
     cluster.node(lost).kill().unwrap();
@@ -104,7 +104,7 @@ async fn a_new_disk_waits_for_the_replicas_of_a_silent_machine_but_not_for_those
     let mut cluster = start(3, "5s").await;
     let [leader, lost, other] = founders(&cluster.client()).await;
     let client = client_of(cluster.node(leader));
-    update_balancing(&client, UpdateBalancingRequest { paused: Some(true), catch_up_bytes_per_s: None }).await;
+    update_balancing(&client, UpdateBalancingRequest { paused: Some(true), ..Default::default() }).await;
     for (name, replication) in [("single", 1), ("double", 2)] {
         let create = CreateStream { shard_count: Some(3), replication: Some(replication), ..CreateStream::default() };
         client.streams().create(&name.parse().unwrap(), create).await.unwrap();
@@ -131,7 +131,7 @@ async fn a_disk_from_a_snapshot_is_not_ready_while_the_leader_that_must_repair_i
     let mut cluster = start(5, "5min").await;
     let restored = NodeId(5);
     let client = client_of(cluster.node(NodeId(1)));
-    update_balancing(&client, UpdateBalancingRequest { paused: Some(true), catch_up_bytes_per_s: None }).await;
+    update_balancing(&client, UpdateBalancingRequest { paused: Some(true), ..Default::default() }).await;
     let snapshot = cluster.node(restored).scratch_path("snapshot");
     write(&cluster, 128).await;
     cluster.node(restored).stop().await.unwrap();

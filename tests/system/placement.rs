@@ -36,7 +36,7 @@ async fn replicas(client: &Client, stream: &StreamName) -> Option<[usize; 6]> {
 }
 
 async fn set_paused(client: &Client, paused: bool) {
-    let request = UpdateBalancingRequest { paused: Some(paused), catch_up_bytes_per_s: None };
+    let request = UpdateBalancingRequest { paused: Some(paused), ..Default::default() };
     eventually("balancing changes", TIMEOUT, async || balancing::update(client, request).await.ok()).await.unwrap();
 }
 

@@ -65,6 +65,11 @@ impl Problem {
         !self.0.is_warning && matches!(Topic::try_from(self.0.topic), Ok(Topic::Disk | Topic::Link))
     }
 
+    /// Whether the node was told to stop, and waits until no quorum depends on it.
+    pub fn is_delayed_stop(&self) -> bool {
+        self.0.topic == i32::from(Topic::DelayedStop)
+    }
+
     fn severity(&self) -> Severity {
         if self.0.is_warning { Severity::Warning } else { Severity::Error }
     }

@@ -95,12 +95,15 @@ impl Presence<'_> {
         let faulty = BTreeSet::from_iter(faulty.map(|(node, _)| *node));
         let mut dependents: BTreeMap<NodeId, Dependents> = BTreeMap::new();
         let mut note = |voters: &[NodeId], present: Vec<NodeId>| {
-            let able = Vec::from_iter(present.iter().filter(|node| !faulty.contains(node)));
-            if voters.len() >= 3 && able.len() <= voters.len() / 2 + 1 && 2 * present.len() > voters.len() {
-                for node in &able {
-                    let of_node = dependents.entry(**node).or_default();
+            let able = Vec::from_iter(present.iter().copied().filter(|node| !faulty.contains(node)));
+            let quorum = voters.len() / 2 + 1;
+            // A faulty node still acknowledges writes, so it is needed if no other replica is left.
+            let needed = if present.len() == quorum { &present } else { &able };
+            if voters.len() >= 3 && present.len() >= quorum && needed.len() <= quorum {
+                for node in needed {
+                    let of_node = dependents.entry(*node).or_default();
                     of_node.shards += 1;
-                    of_node.lacking.extend(voters.iter().filter(|voter| !able.contains(voter)));
+                    of_node.lacking.extend(voters.iter().filter(|voter| *voter != node && !able.contains(voter)));
                 }
             }
         };
@@ -182,7 +185,10 @@ mod tests {
         let problems = crate::Problems::default();
         problems.set(crate::Topic::Disk, Some("the disk is stalled".to_owned()));
         let stalled = problems.watch().borrow().values().flatten().cloned().collect();
-        assert_eq!(needed(&ClusterImage { problems: [(NodeId(3), stalled)].into(), ..image(3) }), [(1, 3), (2, 3)]);
+        let mut stalled = ClusterImage { problems: [(NodeId(3), stalled)].into(), ..image(3) };
+        assert_eq!(needed(&stalled), [(1, 3), (2, 3)]);
+        stalled.connected.remove(&NodeId(2));
+        assert_eq!(needed(&stalled), [(1, 3), (3, 3)]);
     }
 
     #[test]

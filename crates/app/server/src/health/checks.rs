@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, desired_replicas};
-use thalweg_controller::{ClusterImage, Dependents, Filling, Leaderless, Membership, Presence, Problems};
+use thalweg_controller::{ClusterImage, Dependents, Filling, Leaderless, Membership, Presence, Problem, Problems};
 use thalweg_encryption::Keyring;
 use thalweg_raft::{Fitness, Group, RaftGroups};
 use thalweg_shard::ShardHost;
@@ -126,10 +126,20 @@ impl Checks {
         Presence::new(&image, &reached).dependents().remove(node)
     }
 
-    /// Whether another node is connected to the controller, and is not shutting down.
-    pub(super) fn is_running(&self, node: NodeId) -> bool {
-        let is_stopping = self.0.sources.groups.fitness(node, GroupId::CONTROLLER) == Fitness::Stopping;
-        self.0.sources.image.borrow().connected.contains(&node) && !is_stopping
+    /// Whether all other connected nodes wait for their stop or are shutting down, apart from the `faulty` ones.
+    pub(super) fn are_others_leaving(&self, faulty: &BTreeSet<NodeId>) -> bool {
+        let Sources { node, image, groups, .. } = &self.0.sources;
+        let image = image.borrow().clone();
+        let is_leaving = |other: &NodeId| {
+            image.problems.get(other).is_some_and(|problems| problems.iter().any(Problem::is_delayed_stop))
+                || groups.fitness(*other, GroupId::CONTROLLER) == Fitness::Stopping
+        };
+        let mut others = image.connected.iter().filter(|other| *other != node && !faulty.contains(other)).peekable();
+        others.peek().is_some() && others.all(is_leaving)
+    }
+
+    pub(super) fn problem_list(&self) -> Problems {
+        self.0.sources.problems.clone()
     }
 
     /// Why the controller has no leader; `None` while it has one.

@@ -38,7 +38,7 @@ pub(crate) async fn watch(
             Topic::Commits,
             found.are_commits_slow.then(|| (Severity::Warning, SLOW_COMMITS.to_owned())),
         );
-        problems.set_with_severity(Topic::Clock, clock_problem(clock.offset_ms()));
+        problems.set_with_severity(Topic::Clock, clock_problem(clock.offset_ms(), clock.has_majority()));
         let is_refusing = refusals.clients_refused_for() >= REFUSING_FROM;
         groups.set_refuses_connections(is_refusing);
         problems
@@ -78,19 +78,23 @@ fn read_problem(found: &Findings) -> Option<(Severity, String)> {
         ReadFault::Hanging => "hang",
     };
     let text = format!(
-        "reads from the disk {what}, so other nodes lead its shards where they can. Check the disk and the kernel's log"
+        "reads from the disk {what}, so other nodes lead its shards where they can. Check the disk and the kernel's log, and \
+         restart the node after the repair"
     );
     Some((Severity::Error, text))
 }
 
 /// The figure is coarse, because each change of a text is logged and sent to the controller.
-fn clock_problem(offset_ms: i64) -> Option<(Severity, String)> {
+fn clock_problem(offset_ms: i64, has_majority: bool) -> Option<(Severity, String)> {
     let offset = Duration::from_millis(offset_ms.unsigned_abs());
     let unit = [86_400, 3_600, 60].into_iter().find(|unit| offset.as_secs() >= *unit).unwrap_or(5);
     let rounded = Duration::from_secs((offset.as_secs() + unit / 2) / unit * unit);
+    let others = match has_majority {
+        true => "most other nodes. Records get the time of the majority",
+        false => "another node. Too few clocks agree to tell which one is right, so reads by time may miss records",
+    };
     let text = format!(
-        "the clock is about {} {} most other nodes. Records get the time of the majority. Enable time synchronization, \
-         such as NTP",
+        "the clock is about {} {} {others}. Enable time synchronization, such as NTP",
         duration::format(rounded),
         if offset_ms > 0 { "ahead of" } else { "behind" }
     );
@@ -131,9 +135,9 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_is_a_warning_whose_text_ignores_the_jitter_of_pings() {
-        assert_eq!(clock_problem(-3_000), None);
-        assert_eq!(clock_problem(-239_800), clock_problem(-240_200));
-        let (severity, text) = clock_problem(-240_000).unwrap();
+        assert_eq!(clock_problem(-3_000, true), None);
+        assert_eq!(clock_problem(-239_800, true), clock_problem(-240_200, true));
+        let (severity, text) = clock_problem(-240_000, true).unwrap();
         assert!(severity == Severity::Warning && text.starts_with("the clock is about 4m"), "{text}");
     }
 

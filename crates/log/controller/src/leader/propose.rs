@@ -231,7 +231,8 @@ async fn give_up(proposer: &Proposer, gone: NodeId) -> Result<(), Unanswered> {
     }
     let catalog = node.replica.applied.borrow().clone();
     let connected = proposer.hub.view().connected;
-    if let Some(voters) = placement::fewer_voters_without(&catalog, gone, |id| connected.contains(&id)) {
+    let may_join = |id| connected.contains(&id) && node.groups.disk_failure(id).is_none();
+    if let Some(voters) = placement::fewer_voters_without(&catalog, gone, may_join) {
         propose(proposer, &Command::SetControllerVoters { voters }).await?;
     }
     Ok(())

@@ -101,10 +101,10 @@ fn liveness(input: &RoundInput<'_>) -> Vec<Command> {
     let are_few = 2 * members().filter(|node| (input.disk_failure)(node.id).is_some()).count() < members().count();
     let change = |node: &Node| {
         let away = input.view.absence(node.id);
-        let disk_failure = (input.disk_failure)(node.id).filter(|_| are_few);
+        let disk_failure = (input.disk_failure)(node.id);
         match node.state {
             NodeState::Active | NodeState::Draining => {
-                let lost = away.max(disk_failure.unwrap_or_default()) >= input.node_dead_after
+                let lost = away.max(disk_failure.filter(|_| are_few).unwrap_or_default()) >= input.node_dead_after
                     || (away >= REPLACED_AFTER && is_replaced(input, node));
                 lost.then_some(NodeChange::MarkDead)
             }
@@ -261,7 +261,8 @@ fn controller_voters(input: &RoundInput<'_>) -> Option<Command> {
     catalog.cluster()?;
     let wanted = if catalog.active_nodes().count() >= LARGE_CLUSTER { 5 } else { 3 };
     let wanted = wanted.max(input.founders).max(catalog.controller_voters().len());
-    let voters = placement::controller_voters(catalog, wanted, |node| input.view.connected.contains(&node));
+    let may_join = |node| input.view.connected.contains(&node) && (input.disk_failure)(node).is_none();
+    let voters = placement::controller_voters(catalog, wanted, may_join);
     let voters = without_dead_newcomers(input, voters);
     let known = voters.iter().all(|voter| catalog.node(*voter).is_some());
     let is_healthy =
