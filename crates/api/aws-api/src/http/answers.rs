@@ -139,7 +139,10 @@ impl AnswerMemory {
             while self.share.free_bytes() >= self.share.limit_bytes() / 2 || !self.share.has_fair_share() {
                 sleep(CHECK_INTERVAL).await;
             }
-            self.share.note_held_back();
+            // Otherwise the slow shard is the only fault, and `status` must not blame this tenant.
+            if self.share.waiting() > 0 {
+                self.share.note_held_back();
+            }
         };
         tokio::select! {
             biased;
