@@ -91,7 +91,7 @@ mod tests {
     }
 
     fn chosen(backups: &[Backup], stream: Option<&str>) -> String {
-        let listed = Listed { backups: backups.to_vec(), unreadable: Vec::new() };
+        let listed = Listed { backups: backups.to_vec(), ..Listed::default() };
         let stream = stream.map(|name| name.parse().unwrap());
         listed.to_restore(stream.as_slice()).map_or_else(|error| error.to_string(), |backup| backup.id)
     }

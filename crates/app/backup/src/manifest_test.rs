@@ -18,7 +18,10 @@ fn a_newest_backup_that_cannot_be_read_is_named_instead_of_taking_an_older_one()
         let backups = readable.iter().map(|hour| Backup { id: id(*hour), ..backup() }).collect();
         let damaged = |id: &String| ManifestError::Damaged { object: id.clone(), what: "cut".to_owned() };
         let unreadable = unreadable.iter().map(|id| (id.clone(), damaged(id))).collect();
-        Listed { backups, unreadable }.newest(None).map(|found| found.id).map_err(|error| error.to_string())
+        Listed { backups, unreadable, ..Listed::default() }
+            .newest(None)
+            .map(|found| found.id)
+            .map_err(|error| error.to_string())
     };
     assert_eq!(newest(&[7, 8], &[id(6)]), Ok(id(8)), "an older one is damaged");
     let refused = newest(&[7, 8], &[id(9), id(6)]).unwrap_err();
@@ -52,7 +55,7 @@ fn the_newest_backup_that_has_a_stream_is_found() {
         let backups = vec![with(6, &["orders"]), with(7, &["orders", "bills"]), with(8, &["bills"])];
         let damaged = |id: &String| ManifestError::Damaged { object: id.clone(), what: "cut".to_owned() };
         let unreadable = unreadable.iter().map(|id| (id.clone(), damaged(id))).collect();
-        let found = Listed { backups, unreadable }.newest(Some(&stream.parse().unwrap()));
+        let found = Listed { backups, unreadable, ..Listed::default() }.newest(Some(&stream.parse().unwrap()));
         found.map(|found| found.id).map_err(|error| error.to_string())
     };
     assert_eq!((newest("orders", &[]), newest("bills", &[id(7)])), (Ok(id(7)), Ok(id(8))));
