@@ -1737,8 +1737,10 @@ type Shard struct {
 	WantedReplicas uint32 `protobuf:"varint,13,opt,name=wanted_replicas,json=wantedReplicas,proto3" json:"wanted_replicas,omitempty"`
 	// Nodes whose replica is alive and caught up. While the shard is moved, they may differ from `replicas`.
 	PresentReplicas []uint64 `protobuf:"varint,14,rep,packed,name=present_replicas,json=presentReplicas,proto3" json:"present_replicas,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether too few of its nodes are connected for a quorum. Absent in routing images, and from earlier versions.
+	LacksQuorum   *bool `protobuf:"varint,15,opt,name=lacks_quorum,json=lacksQuorum,proto3,oneof" json:"lacks_quorum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Shard) Reset() {
@@ -1867,6 +1869,13 @@ func (x *Shard) GetPresentReplicas() []uint64 {
 		return x.PresentReplicas
 	}
 	return nil
+}
+
+func (x *Shard) GetLacksQuorum() bool {
+	if x != nil && x.LacksQuorum != nil {
+		return *x.LacksQuorum
+	}
+	return false
 }
 
 type CreateStreamRequest struct {
@@ -3847,7 +3856,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\rReplicaCounts\x12\x16\n" +
 	"\x06placed\x18\x01 \x01(\rR\x06placed\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\rR\apresent\x126\n" +
-	"\x17under_replicated_shards\x18\x03 \x01(\rR\x15underReplicatedShards\"\xac\x04\n" +
+	"\x17under_replicated_shards\x18\x03 \x01(\rR\x15underReplicatedShards\"\xe5\x04\n" +
 	"\x05Shard\x12\x19\n" +
 	"\bshard_id\x18\x01 \x01(\tR\ashardId\x12*\n" +
 	"\x11starting_hash_key\x18\x02 \x01(\tR\x0fstartingHashKey\x12&\n" +
@@ -3865,7 +3874,9 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\vleader_term\x18\f \x01(\x04R\n" +
 	"leaderTerm\x12'\n" +
 	"\x0fwanted_replicas\x18\r \x01(\rR\x0ewantedReplicas\x12)\n" +
-	"\x10present_replicas\x18\x0e \x03(\x04R\x0fpresentReplicas\"\xd4\x02\n" +
+	"\x10present_replicas\x18\x0e \x03(\x04R\x0fpresentReplicas\x12&\n" +
+	"\flacks_quorum\x18\x0f \x01(\bH\x00R\vlacksQuorum\x88\x01\x01B\x0f\n" +
+	"\r_lacks_quorum\"\xd4\x02\n" +
 	"\x13CreateStreamRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vshard_count\x18\x02 \x01(\rR\n" +
@@ -4249,6 +4260,7 @@ func file_thalweg_v1_stream_proto_init() {
 	file_thalweg_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[9].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[10].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[14].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

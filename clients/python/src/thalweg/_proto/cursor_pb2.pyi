@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -45,7 +44,7 @@ class Cursor(_message.Message):
     finished: bool
     note: CursorNote
     counts: ReaderCounts
-    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: _Optional[bool] = ..., done: _Optional[str] = ..., finished: _Optional[bool] = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
+    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: bool = ..., done: _Optional[str] = ..., finished: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
 
 class ReaderCounts(_message.Message):
     __slots__ = ("done", "refused", "retried", "dead", "expired", "error", "error_ms")
@@ -115,7 +114,7 @@ class ClaimCursorRequest(_message.Message):
     revision: int
     only_free: bool
     start_after: str
-    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., token_floor: _Optional[int] = ..., known_groups: _Optional[_Iterable[_Union[GroupRef, _Mapping]]] = ..., revision: _Optional[int] = ..., only_free: _Optional[bool] = ..., start_after: _Optional[str] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., token_floor: _Optional[int] = ..., known_groups: _Optional[_Iterable[_Union[GroupRef, _Mapping]]] = ..., revision: _Optional[int] = ..., only_free: bool = ..., start_after: _Optional[str] = ...) -> None: ...
 
 class ClaimCursorResponse(_message.Message):
     __slots__ = ("cursor",)
@@ -141,7 +140,7 @@ class AdvanceCursorRequest(_message.Message):
     finish: bool
     note: CursorNote
     counts: ReaderCounts
-    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: _Optional[bool] = ..., finish: _Optional[bool] = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: bool = ..., finish: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
 
 class AdvanceCursorResponse(_message.Message):
     __slots__ = ("cursor",)
@@ -175,7 +174,7 @@ class DescribeCursorRequest(_message.Message):
     start_ms: int
     start_after: str
     without_count: bool
-    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., with_lag: _Optional[bool] = ..., start_ms: _Optional[int] = ..., start_after: _Optional[str] = ..., without_count: _Optional[bool] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., with_lag: bool = ..., start_ms: _Optional[int] = ..., start_after: _Optional[str] = ..., without_count: bool = ...) -> None: ...
 
 class DescribeCursorResponse(_message.Message):
     __slots__ = ("cursor", "lag", "partitions")
@@ -209,7 +208,7 @@ class CursorLag(_message.Message):
     has_more: bool
     oldest_arrived_ms: int
     bytes: int
-    def __init__(self, records: _Optional[int] = ..., has_more: _Optional[bool] = ..., oldest_arrived_ms: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, records: _Optional[int] = ..., has_more: bool = ..., oldest_arrived_ms: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class AdviseRequest(_message.Message):
     __slots__ = ("adviser_shard", "group", "member", "call_began_ms", "call_id", "max_shards", "held_shards", "finished_shards", "state", "oldest_unacked_ms", "address", "one_process", "revision", "problem", "stalled_ms")
@@ -243,7 +242,7 @@ class AdviseRequest(_message.Message):
     revision: int
     problem: str
     stalled_ms: int
-    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: _Optional[bool] = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: bool = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...
 
 class AdviseResponse(_message.Message):
     __slots__ = ("shards", "replaced", "only_free", "unavailable_shards", "awaits_earlier_call")
@@ -257,7 +256,7 @@ class AdviseResponse(_message.Message):
     only_free: bool
     unavailable_shards: _containers.RepeatedScalarFieldContainer[int]
     awaits_earlier_call: bool
-    def __init__(self, shards: _Optional[_Iterable[int]] = ..., replaced: _Optional[bool] = ..., only_free: _Optional[bool] = ..., unavailable_shards: _Optional[_Iterable[int]] = ..., awaits_earlier_call: _Optional[bool] = ...) -> None: ...
+    def __init__(self, shards: _Optional[_Iterable[int]] = ..., replaced: bool = ..., only_free: bool = ..., unavailable_shards: _Optional[_Iterable[int]] = ..., awaits_earlier_call: bool = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("adviser_shard", "group")

@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -42,7 +41,7 @@ class GroupStart(_message.Message):
     trim_horizon: bool
     latest: bool
     at_timestamp_ms: int
-    def __init__(self, trim_horizon: _Optional[bool] = ..., latest: _Optional[bool] = ..., at_timestamp_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_timestamp_ms: _Optional[int] = ...) -> None: ...
 
 class Group(_message.Message):
     __slots__ = ("name", "stream_name", "start", "start_ms", "created_ms", "generation", "first_start", "filter", "is_kafka")
@@ -64,7 +63,7 @@ class Group(_message.Message):
     first_start: GroupStart
     filter: str
     is_kafka: bool
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., start_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., generation: _Optional[int] = ..., first_start: _Optional[_Union[GroupStart, _Mapping]] = ..., filter: _Optional[str] = ..., is_kafka: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., start_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., generation: _Optional[int] = ..., first_start: _Optional[_Union[GroupStart, _Mapping]] = ..., filter: _Optional[str] = ..., is_kafka: bool = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("stream_name", "group", "start", "filter")
@@ -188,7 +187,7 @@ class GroupShard(_message.Message):
     millis_behind: int
     millis_to_loss: int
     bytes_behind: int
-    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[GroupShardState, str]] = ..., member: _Optional[str] = ..., token: _Optional[int] = ..., position: _Optional[str] = ..., waits_for: _Optional[_Iterable[int]] = ..., records_behind: _Optional[int] = ..., has_more_records: _Optional[bool] = ..., millis_behind: _Optional[int] = ..., millis_to_loss: _Optional[int] = ..., bytes_behind: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[GroupShardState, str]] = ..., member: _Optional[str] = ..., token: _Optional[int] = ..., position: _Optional[str] = ..., waits_for: _Optional[_Iterable[int]] = ..., records_behind: _Optional[int] = ..., has_more_records: bool = ..., millis_behind: _Optional[int] = ..., millis_to_loss: _Optional[int] = ..., bytes_behind: _Optional[int] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
     __slots__ = ("join", "ack", "release", "heartbeat")
@@ -226,7 +225,7 @@ class Join(_message.Message):
     heartbeats: bool
     accepts_large_headers: bool
     flushes: bool
-    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: _Optional[bool] = ..., one_process: _Optional[bool] = ..., opens_batches: _Optional[bool] = ..., heartbeats: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., flushes: _Optional[bool] = ...) -> None: ...
+    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ..., heartbeats: bool = ..., accepts_large_headers: bool = ..., flushes: bool = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("problem", "lag_ms", "unacked_bytes", "node_address")
@@ -246,7 +245,7 @@ class Flush(_message.Message):
     IS_SHARD_END_FIELD_NUMBER: _ClassVar[int]
     lease: int
     is_shard_end: bool
-    def __init__(self, lease: _Optional[int] = ..., is_shard_end: _Optional[bool] = ...) -> None: ...
+    def __init__(self, lease: _Optional[int] = ..., is_shard_end: bool = ...) -> None: ...
 
 class Ack(_message.Message):
     __slots__ = ("lease", "up_to", "sub_sequence_number")
@@ -348,7 +347,7 @@ class WorkRecord(_message.Message):
     has_null_key: bool
     partition: int
     offset: int
-    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: _Optional[bool] = ..., has_null_key: _Optional[bool] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value")
@@ -459,7 +458,7 @@ class Queue(_message.Message):
     tags: _containers.ScalarMap[str, str]
     paused: bool
     timing: QueueTiming
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., paused: _Optional[bool] = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., paused: bool = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
     __slots__ = ("queue", "stream_name", "settings", "start", "tags", "if_missing", "timing")
@@ -484,7 +483,7 @@ class CreateQueueRequest(_message.Message):
     tags: _containers.ScalarMap[str, str]
     if_missing: bool
     timing: QueueTiming
-    def __init__(self, queue: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., if_missing: _Optional[bool] = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., if_missing: bool = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
 
 class CreateQueueResponse(_message.Message):
     __slots__ = ("queue", "existed")
@@ -492,7 +491,7 @@ class CreateQueueResponse(_message.Message):
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     queue: Queue
     existed: bool
-    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., existed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., existed: bool = ...) -> None: ...
 
 class UpdateQueueRequest(_message.Message):
     __slots__ = ("queue", "settings", "set_tags", "remove_tags", "timing")
@@ -527,7 +526,7 @@ class PauseQueueRequest(_message.Message):
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
-    def __init__(self, queue: _Optional[str] = ..., paused: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ...) -> None: ...
 
 class PauseQueueResponse(_message.Message):
     __slots__ = ("queue",)
@@ -541,7 +540,7 @@ class DescribeQueueRequest(_message.Message):
     WITHOUT_COUNTS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     without_counts: bool
-    def __init__(self, queue: _Optional[str] = ..., without_counts: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., without_counts: bool = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
     __slots__ = ("queue", "counts", "unknown_shards", "full_shards")
@@ -571,7 +570,7 @@ class QueueCounts(_message.Message):
     in_flight_dead_letters: int
     oldest_visible_ms: int
     delayed: int
-    def __init__(self, visible: _Optional[int] = ..., has_more_visible: _Optional[bool] = ..., in_flight: _Optional[int] = ..., visible_dead_letters: _Optional[int] = ..., in_flight_dead_letters: _Optional[int] = ..., oldest_visible_ms: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
+    def __init__(self, visible: _Optional[int] = ..., has_more_visible: bool = ..., in_flight: _Optional[int] = ..., visible_dead_letters: _Optional[int] = ..., in_flight_dead_letters: _Optional[int] = ..., oldest_visible_ms: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("stream_name",)
@@ -625,7 +624,7 @@ class ReceiveRequest(_message.Message):
     dead_letters: bool
     whole_records: bool
     accepts_large_headers: bool
-    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: _Optional[bool] = ..., whole_records: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: bool = ..., whole_records: bool = ..., accepts_large_headers: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("records", "visibility_ms", "full", "time_limit_ms", "problem")
@@ -639,7 +638,7 @@ class ReceiveResponse(_message.Message):
     full: bool
     time_limit_ms: int
     problem: str
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: _Optional[bool] = ..., time_limit_ms: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: bool = ..., time_limit_ms: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class ReceivedRecord(_message.Message):
     __slots__ = ("receipt", "shard", "records", "receive_count", "first_received_ms", "reason", "alone")
@@ -657,7 +656,7 @@ class ReceivedRecord(_message.Message):
     first_received_ms: int
     reason: str
     alone: bool
-    def __init__(self, receipt: _Optional[str] = ..., shard: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., receive_count: _Optional[int] = ..., first_received_ms: _Optional[int] = ..., reason: _Optional[str] = ..., alone: _Optional[bool] = ...) -> None: ...
+    def __init__(self, receipt: _Optional[str] = ..., shard: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., receive_count: _Optional[int] = ..., first_received_ms: _Optional[int] = ..., reason: _Optional[str] = ..., alone: bool = ...) -> None: ...
 
 class AckRequest(_message.Message):
     __slots__ = ("queue", "receipts", "dead_letters")
@@ -667,7 +666,7 @@ class AckRequest(_message.Message):
     queue: str
     receipts: _containers.RepeatedScalarFieldContainer[str]
     dead_letters: bool
-    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., dead_letters: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., dead_letters: bool = ...) -> None: ...
 
 class ExtendRequest(_message.Message):
     __slots__ = ("queue", "receipts", "visibility_ms", "dead_letters")
@@ -679,7 +678,7 @@ class ExtendRequest(_message.Message):
     receipts: _containers.RepeatedScalarFieldContainer[str]
     visibility_ms: int
     dead_letters: bool
-    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., visibility_ms: _Optional[int] = ..., dead_letters: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., visibility_ms: _Optional[int] = ..., dead_letters: bool = ...) -> None: ...
 
 class RejectRequest(_message.Message):
     __slots__ = ("queue", "receipts", "reason", "delay_ms", "give_up", "unhandled")
@@ -695,7 +694,7 @@ class RejectRequest(_message.Message):
     delay_ms: int
     give_up: bool
     unhandled: bool
-    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., delay_ms: _Optional[int] = ..., give_up: _Optional[bool] = ..., unhandled: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., delay_ms: _Optional[int] = ..., give_up: bool = ..., unhandled: bool = ...) -> None: ...
 
 class RestoreRequest(_message.Message):
     __slots__ = ("queue", "receipts")

@@ -3,8 +3,7 @@ from thalweg._proto import groups_pb2 as _groups_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -28,7 +27,7 @@ class PutRecord(_message.Message):
     binary_key: bytes
     is_tombstone: bool
     has_null_key: bool
-    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: _Optional[bool] = ..., has_null_key: _Optional[bool] = ...) -> None: ...
+    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ...) -> None: ...
 
 class PutRequest(_message.Message):
     __slots__ = ("stream_name", "records", "producer_id", "number", "is_retry", "timeout_ms")
@@ -44,7 +43,7 @@ class PutRequest(_message.Message):
     number: int
     is_retry: bool
     timeout_ms: int
-    def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: _Optional[bool] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PutResponse(_message.Message):
     __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields", "heartbeat", "stalled")
@@ -64,7 +63,7 @@ class PutResponse(_message.Message):
     keeps_kafka_fields: bool
     heartbeat: _groups_pb2.Heartbeat
     stalled: _containers.RepeatedCompositeFieldContainer[StalledRange]
-    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: _Optional[bool] = ..., keeps_kafka_fields: _Optional[bool] = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ..., stalled: _Optional[_Iterable[_Union[StalledRange, _Mapping]]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: bool = ..., keeps_kafka_fields: bool = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ..., stalled: _Optional[_Iterable[_Union[StalledRange, _Mapping]]] = ...) -> None: ...
 
 class StalledRange(_message.Message):
     __slots__ = ("first", "last")
@@ -100,7 +99,7 @@ class PutFailure(_message.Message):
     reason: _error_pb2.Error.Reason
     message: str
     perhaps_applied: bool
-    def __init__(self, reason: _Optional[_Union[_error_pb2.Error.Reason, str]] = ..., message: _Optional[str] = ..., perhaps_applied: _Optional[bool] = ...) -> None: ...
+    def __init__(self, reason: _Optional[_Union[_error_pb2.Error.Reason, str]] = ..., message: _Optional[str] = ..., perhaps_applied: bool = ...) -> None: ...
 
 class FollowPosition(_message.Message):
     __slots__ = ("shard", "next_index", "is_finished", "skip_records")
@@ -112,7 +111,7 @@ class FollowPosition(_message.Message):
     next_index: int
     is_finished: bool
     skip_records: int
-    def __init__(self, shard: _Optional[int] = ..., next_index: _Optional[int] = ..., is_finished: _Optional[bool] = ..., skip_records: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., next_index: _Optional[int] = ..., is_finished: bool = ..., skip_records: _Optional[int] = ...) -> None: ...
 
 class FollowEnd(_message.Message):
     __slots__ = ("now", "at_timestamp_ms", "positions")
@@ -122,7 +121,7 @@ class FollowEnd(_message.Message):
     now: bool
     at_timestamp_ms: int
     positions: _containers.RepeatedCompositeFieldContainer[FollowPosition]
-    def __init__(self, now: _Optional[bool] = ..., at_timestamp_ms: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
+    def __init__(self, now: bool = ..., at_timestamp_ms: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
 
 class FollowRequest(_message.Message):
     __slots__ = ("stream_name", "start", "shard", "positions", "stream_id", "whole_records", "last", "end", "filter", "exact_start")
@@ -146,7 +145,7 @@ class FollowRequest(_message.Message):
     end: FollowEnd
     filter: str
     exact_start: bool
-    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: _Optional[bool] = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ..., exact_start: _Optional[bool] = ...) -> None: ...
+    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: bool = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ..., exact_start: bool = ...) -> None: ...
 
 class FollowResponse(_message.Message):
     __slots__ = ("records", "positions", "millis_behind_latest", "stream_id", "ends", "heartbeat")

@@ -2,8 +2,7 @@ from thalweg._proto import stream_pb2 as _stream_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -27,7 +26,7 @@ class ProducerTag(_message.Message):
     has_gaps: bool
     is_retry: bool
     follows: int
-    def __init__(self, producer_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., has_gaps: _Optional[bool] = ..., is_retry: _Optional[bool] = ..., follows: _Optional[int] = ...) -> None: ...
+    def __init__(self, producer_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., has_gaps: bool = ..., is_retry: bool = ..., follows: _Optional[int] = ...) -> None: ...
 
 class AppendRequest(_message.Message):
     __slots__ = ("shard", "batch", "producer", "timeout_ms", "request_ids", "calls")
@@ -63,7 +62,7 @@ class AppendResponse(_message.Message):
     removed_until: int
     encrypted: bool
     repeated_records: _containers.RepeatedCompositeFieldContainer[RepeatedRecord]
-    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: _Optional[bool] = ..., first_offset: _Optional[int] = ..., removed_until: _Optional[int] = ..., encrypted: _Optional[bool] = ..., repeated_records: _Optional[_Iterable[_Union[RepeatedRecord, _Mapping]]] = ...) -> None: ...
+    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ..., removed_until: _Optional[int] = ..., encrypted: bool = ..., repeated_records: _Optional[_Iterable[_Union[RepeatedRecord, _Mapping]]] = ...) -> None: ...
 
 class RepeatedRecord(_message.Message):
     __slots__ = ("record", "sequence_number", "encrypted")
@@ -73,7 +72,7 @@ class RepeatedRecord(_message.Message):
     record: int
     sequence_number: str
     encrypted: bool
-    def __init__(self, record: _Optional[int] = ..., sequence_number: _Optional[str] = ..., encrypted: _Optional[bool] = ...) -> None: ...
+    def __init__(self, record: _Optional[int] = ..., sequence_number: _Optional[str] = ..., encrypted: bool = ...) -> None: ...
 
 class AppendStreamRequest(_message.Message):
     __slots__ = ("request_id", "append")
@@ -112,7 +111,7 @@ class AppendFailure(_message.Message):
     reason: str
     perhaps_applied: bool
     metadata: _containers.ScalarMap[str, str]
-    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., reason: _Optional[str] = ..., perhaps_applied: _Optional[bool] = ..., metadata: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., reason: _Optional[str] = ..., perhaps_applied: bool = ..., metadata: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Position(_message.Message):
     __slots__ = ("trim_horizon", "latest", "at_sequence_number", "after_sequence_number", "at_timestamp_ms", "at_index")
@@ -128,7 +127,7 @@ class Position(_message.Message):
     after_sequence_number: str
     at_timestamp_ms: int
     at_index: int
-    def __init__(self, trim_horizon: _Optional[bool] = ..., latest: _Optional[bool] = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
     __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base", "accepts_encrypted", "defers_records", "min_applied_index")
@@ -154,7 +153,7 @@ class ReadRequest(_message.Message):
     accepts_encrypted: bool
     defers_records: bool
     min_applied_index: int
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., with_base: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ..., defers_records: _Optional[bool] = ..., min_applied_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., with_base: bool = ..., accepts_encrypted: bool = ..., defers_records: bool = ..., min_applied_index: _Optional[int] = ...) -> None: ...
 
 class StoredBatch(_message.Message):
     __slots__ = ("index", "arrived_ms", "skip_records", "batch", "encrypted")
@@ -168,7 +167,7 @@ class StoredBatch(_message.Message):
     skip_records: int
     batch: bytes
     encrypted: bool
-    def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ..., encrypted: _Optional[bool] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ..., encrypted: bool = ...) -> None: ...
 
 class ReadResponse(_message.Message):
     __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers", "base", "deferred_index")
@@ -194,7 +193,7 @@ class ReadResponse(_message.Message):
     has_large_headers: bool
     base: ShardBase
     deferred_index: int
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: _Optional[bool] = ..., base: _Optional[_Union[ShardBase, _Mapping]] = ..., deferred_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: bool = ..., base: _Optional[_Union[ShardBase, _Mapping]] = ..., deferred_index: _Optional[int] = ...) -> None: ...
 
 class ShardBase(_message.Message):
     __slots__ = ("cut_index", "closing_index", "cut_arrived_ms", "closed_ms", "records", "bytes")
@@ -236,7 +235,7 @@ class ChargeRequest(_message.Message):
     record_bytes: _containers.RepeatedScalarFieldContainer[int]
     reads: bool
     bytes_read: int
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., limits: _Optional[_Union[_stream_pb2.ShardLimits, _Mapping]] = ..., record_bytes: _Optional[_Iterable[int]] = ..., reads: _Optional[bool] = ..., bytes_read: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., limits: _Optional[_Union[_stream_pb2.ShardLimits, _Mapping]] = ..., record_bytes: _Optional[_Iterable[int]] = ..., reads: bool = ..., bytes_read: _Optional[int] = ...) -> None: ...
 
 class ChargeResponse(_message.Message):
     __slots__ = ("refused_records", "read_refused")
@@ -244,7 +243,7 @@ class ChargeResponse(_message.Message):
     READ_REFUSED_FIELD_NUMBER: _ClassVar[int]
     refused_records: _containers.RepeatedScalarFieldContainer[int]
     read_refused: bool
-    def __init__(self, refused_records: _Optional[_Iterable[int]] = ..., read_refused: _Optional[bool] = ...) -> None: ...
+    def __init__(self, refused_records: _Optional[_Iterable[int]] = ..., read_refused: bool = ...) -> None: ...
 
 class ShardEnd(_message.Message):
     __slots__ = ("child_shards",)
@@ -276,7 +275,7 @@ class TailRequest(_message.Message):
     accepts_encrypted: bool
     requires_current: bool
     omits_records: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ..., requires_current: _Optional[bool] = ..., omits_records: _Optional[bool] = ...) -> None: ...
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., accepts_encrypted: bool = ..., requires_current: bool = ..., omits_records: bool = ...) -> None: ...
 
 class TailResponse(_message.Message):
     __slots__ = ("page",)

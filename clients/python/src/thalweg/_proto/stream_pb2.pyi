@@ -2,8 +2,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -321,7 +320,7 @@ class StreamEncryption(_message.Message):
     is_starting: bool
     needed_keys: _containers.RepeatedCompositeFieldContainer[EncryptionKeyVersion]
     has_plain_records: bool
-    def __init__(self, key: _Optional[_Union[EncryptionKeyVersion, _Mapping]] = ..., is_starting: _Optional[bool] = ..., needed_keys: _Optional[_Iterable[_Union[EncryptionKeyVersion, _Mapping]]] = ..., has_plain_records: _Optional[bool] = ...) -> None: ...
+    def __init__(self, key: _Optional[_Union[EncryptionKeyVersion, _Mapping]] = ..., is_starting: bool = ..., needed_keys: _Optional[_Iterable[_Union[EncryptionKeyVersion, _Mapping]]] = ..., has_plain_records: bool = ...) -> None: ...
 
 class EncryptionKeyVersion(_message.Message):
     __slots__ = ("name", "fingerprint")
@@ -342,7 +341,7 @@ class ReplicaCounts(_message.Message):
     def __init__(self, placed: _Optional[int] = ..., present: _Optional[int] = ..., under_replicated_shards: _Optional[int] = ...) -> None: ...
 
 class Shard(_message.Message):
-    __slots__ = ("shard_id", "starting_hash_key", "ending_hash_key", "parent_shard_id", "adjacent_parent_shard_id", "starting_sequence_number", "ending_sequence_number", "created_ms", "closed_ms", "replicas", "leader", "leader_term", "wanted_replicas", "present_replicas")
+    __slots__ = ("shard_id", "starting_hash_key", "ending_hash_key", "parent_shard_id", "adjacent_parent_shard_id", "starting_sequence_number", "ending_sequence_number", "created_ms", "closed_ms", "replicas", "leader", "leader_term", "wanted_replicas", "present_replicas", "lacks_quorum")
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     STARTING_HASH_KEY_FIELD_NUMBER: _ClassVar[int]
     ENDING_HASH_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -357,6 +356,7 @@ class Shard(_message.Message):
     LEADER_TERM_FIELD_NUMBER: _ClassVar[int]
     WANTED_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     PRESENT_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_QUORUM_FIELD_NUMBER: _ClassVar[int]
     shard_id: str
     starting_hash_key: str
     ending_hash_key: str
@@ -371,7 +371,8 @@ class Shard(_message.Message):
     leader_term: int
     wanted_replicas: int
     present_replicas: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, shard_id: _Optional[str] = ..., starting_hash_key: _Optional[str] = ..., ending_hash_key: _Optional[str] = ..., parent_shard_id: _Optional[str] = ..., adjacent_parent_shard_id: _Optional[str] = ..., starting_sequence_number: _Optional[str] = ..., ending_sequence_number: _Optional[str] = ..., created_ms: _Optional[int] = ..., closed_ms: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., leader: _Optional[int] = ..., leader_term: _Optional[int] = ..., wanted_replicas: _Optional[int] = ..., present_replicas: _Optional[_Iterable[int]] = ...) -> None: ...
+    lacks_quorum: bool
+    def __init__(self, shard_id: _Optional[str] = ..., starting_hash_key: _Optional[str] = ..., ending_hash_key: _Optional[str] = ..., parent_shard_id: _Optional[str] = ..., adjacent_parent_shard_id: _Optional[str] = ..., starting_sequence_number: _Optional[str] = ..., ending_sequence_number: _Optional[str] = ..., created_ms: _Optional[int] = ..., closed_ms: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., leader: _Optional[int] = ..., leader_term: _Optional[int] = ..., wanted_replicas: _Optional[int] = ..., present_replicas: _Optional[_Iterable[int]] = ..., lacks_quorum: bool = ...) -> None: ...
 
 class CreateStreamRequest(_message.Message):
     __slots__ = ("name", "shard_count", "replication", "retention_hours", "durability", "record_bytes_max", "settings", "kinesis_rules")
@@ -391,7 +392,7 @@ class CreateStreamRequest(_message.Message):
     record_bytes_max: int
     settings: StreamSettings
     kinesis_rules: bool
-    def __init__(self, name: _Optional[str] = ..., shard_count: _Optional[int] = ..., replication: _Optional[int] = ..., retention_hours: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., kinesis_rules: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_count: _Optional[int] = ..., replication: _Optional[int] = ..., retention_hours: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., kinesis_rules: bool = ...) -> None: ...
 
 class CreateStreamResponse(_message.Message):
     __slots__ = ("stream",)
@@ -407,7 +408,7 @@ class DeleteStreamRequest(_message.Message):
     name: str
     with_consumers: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., with_consumers: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., with_consumers: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class DeleteStreamResponse(_message.Message):
     __slots__ = ()
@@ -461,7 +462,7 @@ class ListShardsResponse(_message.Message):
     HAS_MORE_FIELD_NUMBER: _ClassVar[int]
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
     has_more: bool
-    def __init__(self, shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., has_more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
 
 class SplitShardRequest(_message.Message):
     __slots__ = ("name", "shard_id", "new_starting_hash_key", "kinesis_rules", "stream_id")
@@ -475,7 +476,7 @@ class SplitShardRequest(_message.Message):
     new_starting_hash_key: str
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., new_starting_hash_key: _Optional[str] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., new_starting_hash_key: _Optional[str] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class SplitShardResponse(_message.Message):
     __slots__ = ("children",)
@@ -495,7 +496,7 @@ class MergeShardsRequest(_message.Message):
     adjacent_shard_id: str
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., adjacent_shard_id: _Optional[str] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., adjacent_shard_id: _Optional[str] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class MergeShardsResponse(_message.Message):
     __slots__ = ("child",)
@@ -513,7 +514,7 @@ class UpdateShardCountRequest(_message.Message):
     target_shard_count: int
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., target_shard_count: _Optional[int] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., target_shard_count: _Optional[int] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class UpdateShardCountResponse(_message.Message):
     __slots__ = ("current_shard_count", "target_shard_count")
@@ -565,7 +566,7 @@ class UpdateStreamRequest(_message.Message):
     patch: StreamPatch
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., patch: _Optional[_Union[StreamPatch, _Mapping]] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., patch: _Optional[_Union[StreamPatch, _Mapping]] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class UpdateStreamResponse(_message.Message):
     __slots__ = ("stream",)

@@ -3,8 +3,7 @@ from thalweg._proto import groups_pb2 as _groups_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -40,7 +39,7 @@ class TriggerSettings(_message.Message):
     aws: str
     sql_filter: str
     batch_bytes: int
-    def __init__(self, url: _Optional[str] = ..., function: _Optional[str] = ..., batch_size: _Optional[int] = ..., window_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., lanes: _Optional[int] = ..., concurrency: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., dead_letters: _Optional[str] = ..., retries: _Optional[int] = ..., max_age_ms: _Optional[int] = ..., halve: _Optional[bool] = ..., aws: _Optional[str] = ..., sql_filter: _Optional[str] = ..., batch_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, url: _Optional[str] = ..., function: _Optional[str] = ..., batch_size: _Optional[int] = ..., window_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., lanes: _Optional[int] = ..., concurrency: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., dead_letters: _Optional[str] = ..., retries: _Optional[int] = ..., max_age_ms: _Optional[int] = ..., halve: bool = ..., aws: _Optional[str] = ..., sql_filter: _Optional[str] = ..., batch_bytes: _Optional[int] = ...) -> None: ...
 
 class Trigger(_message.Message):
     __slots__ = ("name", "stream_name", "settings", "version", "paused", "created_ms", "created_by", "changed_ms", "start", "header_names", "has_old_secret")
@@ -66,7 +65,7 @@ class Trigger(_message.Message):
     start: _groups_pb2.GroupStart
     header_names: _containers.RepeatedScalarFieldContainer[str]
     has_old_secret: bool
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., version: _Optional[int] = ..., paused: _Optional[bool] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., changed_ms: _Optional[int] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., header_names: _Optional[_Iterable[str]] = ..., has_old_secret: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., version: _Optional[int] = ..., paused: bool = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., changed_ms: _Optional[int] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., header_names: _Optional[_Iterable[str]] = ..., has_old_secret: bool = ...) -> None: ...
 
 class CreateTriggerRequest(_message.Message):
     __slots__ = ("name", "stream_name", "settings", "start", "secret", "paused", "headers")
@@ -91,7 +90,7 @@ class CreateTriggerRequest(_message.Message):
     secret: str
     paused: bool
     headers: _containers.ScalarMap[str, str]
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., secret: _Optional[str] = ..., paused: _Optional[bool] = ..., headers: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., secret: _Optional[str] = ..., paused: bool = ..., headers: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CreateTriggerResponse(_message.Message):
     __slots__ = ("trigger",)
@@ -124,7 +123,7 @@ class UpdateTriggerRequest(_message.Message):
     headers: _containers.ScalarMap[str, str]
     keep_old_secret: bool
     drop_old_secret: bool
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., version: _Optional[int] = ..., paused: _Optional[bool] = ..., secret: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., keep_old_secret: _Optional[bool] = ..., drop_old_secret: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[TriggerSettings, _Mapping]] = ..., version: _Optional[int] = ..., paused: bool = ..., secret: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., keep_old_secret: bool = ..., drop_old_secret: bool = ...) -> None: ...
 
 class UpdateTriggerResponse(_message.Message):
     __slots__ = ("trigger",)
@@ -190,7 +189,7 @@ class CallTriggerResponse(_message.Message):
     IS_DOWN_FIELD_NUMBER: _ClassVar[int]
     failure: str
     is_down: bool
-    def __init__(self, failure: _Optional[str] = ..., is_down: _Optional[bool] = ...) -> None: ...
+    def __init__(self, failure: _Optional[str] = ..., is_down: bool = ...) -> None: ...
 
 class DeleteTriggerRequest(_message.Message):
     __slots__ = ("name",)
