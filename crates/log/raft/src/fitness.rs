@@ -88,13 +88,14 @@ impl NodeContext {
             let found = self.fitness.findings.lock();
             (found.one_way_peers.contains(&id), found.unsteady_peers.contains(&id))
         };
+        let is_unsteady = is_unsteady || condition.as_ref().is_some_and(|condition| condition.is_unsteady);
         let observed = match is_full {
             true => Fitness::DiskFull,
             // A node that can call no peer does not know that they are running, and finds no fault with itself.
             false if is_one_way => Fitness::PartlyUnreachable,
+            false if condition.is_none() && !self.peers.is_up(id) => Fitness::Down,
             false if is_unsteady => Fitness::Unsteady,
-            false if condition.is_some() || self.peers.is_up(id) => Fitness::Fit,
-            false => Fitness::Down,
+            false => Fitness::Fit,
         };
         let replica = match &condition {
             _ if id == self.id => self.fitness.declared.lock().unfit_replicas.get(&group).copied(),
@@ -184,11 +185,15 @@ impl Group {
         core.voters().iter().any(|voter| voter.id != core.node.id && can_read(voter))
     }
 
-    /// Whether readers fare better at `leader` than at this replica.
+    /// Whether readers fare better at `leader` than at this replica. Only the leader knows how long its entries are queued
+    /// before this replica sees them.
     pub(crate) fn is_less_fit_than(&self, leader: NodeId) -> bool {
         let core = &self.replica().core;
         let own = core.own_voter().node;
-        matches!(own, Fitness::Slow | Fitness::OldRecordsUnreadable) && core.node.voter(leader, core.id).fitness() < own
+        let of_leader = core.node.voter(leader, core.id).fitness();
+        let is_late = core.node.condition(leader).is_some_and(|leader| leader.blames_for_delay(core.node.id));
+        let is_impaired = matches!(own, Fitness::Slow | Fitness::OldRecordsUnreadable);
+        (is_late && of_leader < Fitness::Slow) || (is_impaired && of_leader < own)
     }
 
     /// Whether this replica may hand over to `node` merely to balance the load.
@@ -196,7 +201,7 @@ impl Group {
         let core = &self.replica().core;
         let own = core.own_voter();
         // The election would have to wait for this replica's vote, which a failing disk saves late.
-        let is_risky = own.node != Fitness::Fit && core.is_needed();
+        let is_risky = own.node != Fitness::Fit && core.voters().len() > 2 && core.is_needed();
         !is_risky && rule::may_balance(own, core.node.voter(node, core.id))
     }
 }

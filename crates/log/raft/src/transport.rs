@@ -15,6 +15,7 @@
 #[cfg(test)]
 mod callee;
 mod catch_up;
+pub(crate) mod checksum;
 mod commit_news;
 mod connect;
 mod frame;

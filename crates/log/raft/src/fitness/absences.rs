@@ -31,25 +31,30 @@ struct History {
 }
 
 impl Absences {
-    /// Adds a sample, and returns the peers that have returned and get no leaders yet.
+    /// Adds a sample, and returns the peers that get no leaders yet. A peer is among them while it is still absent, because it
+    /// could receive leaders between its return and the next sample.
     pub(super) fn unsteady(&mut self, sample: &Sample, now: Instant) -> BTreeSet<NodeId> {
         self.0.retain(|_, history| now < history.seen_at + 2 * FORGIVEN_AFTER);
-        for (node, history) in self.0.iter_mut().filter(|(node, _)| !sample.peers.contains_key(node)) {
-            let mut witnesses = sample.conditions().peekable();
-            let is_missed = witnesses.peek().is_some() && witnesses.all(|(_, peer)| !peer.reaches(*node));
-            history.missed_samples += u32::from(is_missed && !history.was_stopping);
-        }
         let mut unsteady = BTreeSet::new();
-        for (node, link) in &sample.peers {
-            let history = self.0.entry(*node).or_insert_with(|| History::new(now));
-            let has_returned = std::mem::take(&mut history.missed_samples) >= ABSENT_SAMPLES;
-            let is_repeated =
-                has_returned && history.returned_at.replace(now).is_some_and(|at| now < at + FORGIVEN_AFTER);
-            history.seen_at = now;
-            history.was_stopping = link.condition.as_ref().is_some_and(|peer| peer.fitness() == Fitness::Stopping);
+        for (node, history) in &mut self.0 {
+            let mut witnesses = sample.conditions().peekable();
+            let is_missed = !sample.peers.contains_key(node)
+                && witnesses.peek().is_some()
+                && witnesses.all(|(_, peer)| !peer.reaches(*node));
+            history.missed_samples += u32::from(is_missed && !history.was_stopping);
+            let is_repeated = history.missed_samples >= ABSENT_SAMPLES
+                && history.returned_at.is_some_and(|at| now < at + FORGIVEN_AFTER);
             if history.recovery.note(is_repeated, now) {
                 unsteady.insert(*node);
             }
+        }
+        for (node, link) in &sample.peers {
+            let history = self.0.entry(*node).or_insert_with(|| History::new(now));
+            if std::mem::take(&mut history.missed_samples) >= ABSENT_SAMPLES {
+                history.returned_at = Some(now);
+            }
+            history.seen_at = now;
+            history.was_stopping = link.condition.as_ref().is_some_and(|peer| peer.fitness() == Fitness::Stopping);
         }
         unsteady
     }

@@ -106,12 +106,18 @@ pub(crate) struct Condition {
     /// The same, if the node has then given up its shards for that reason.
     #[prost(uint64, optional, tag = "19")]
     pub(crate) abandoned_commit_ms: Option<u64>,
-    /// The peers that receive this node's entries late.
+    /// The peers that are late in answering this node's new entries.
+    #[prost(uint64, repeated, tag = "21")]
+    pub(crate) late: Vec<u64>,
+    /// The peers that are late, or are catching up.
     #[prost(uint64, repeated, tag = "17")]
     pub(crate) lagging: Vec<u64>,
     /// The peers that have disappeared repeatedly. They cannot tell that themselves.
     #[prost(uint64, repeated, tag = "20")]
     pub(crate) unsteady: Vec<u64>,
+    /// Whether a peer says so of this node. Its fitness is then `Recovering`, which earlier releases understand.
+    #[prost(bool, tag = "22")]
+    pub(crate) is_unsteady: bool,
     /// How long the disk has been stalled or unreadable. `None` if it works.
     #[prost(uint64, optional, tag = "18")]
     pub(crate) disk_failed_ms: Option<u64>,
@@ -120,6 +126,11 @@ pub(crate) struct Condition {
 impl Condition {
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         self.reached.contains(&node.0)
+    }
+
+    /// Whether a peer is late through its own fault. If most peers are late, the cause is at this node.
+    pub(crate) fn blames_for_delay(&self, peer: NodeId) -> bool {
+        self.late.contains(&peer.0) && 2 * self.late.len() <= self.reached.len()
     }
 
     /// Whether the node's replica of a group stays out of Raft because of a stalled disk.

@@ -39,7 +39,9 @@ pub(crate) struct PeerLink {
     pub(crate) age: Duration,
     /// `None` for a node of an earlier release.
     pub(crate) condition: Option<Arc<Condition>>,
-    /// Whether the peer receives this node's entries late.
+    /// Whether the peer is late in answering this node's new entries.
+    pub(crate) is_late: bool,
+    /// Whether it is late, or is catching up.
     pub(crate) lags: bool,
 }
 
@@ -126,11 +128,8 @@ impl Monitor {
         ];
         let worst = faults.into_iter().filter_map(|(applies, fitness)| applies.then_some(fitness)).max();
         let is_unsteady = sample.conditions().any(|(_, peer)| peer.unsteady.contains(&self.me.0));
-        let without_fault = match self.recovery.note(worst.is_some(), now) {
-            _ if is_unsteady => Fitness::Unsteady,
-            true => Fitness::Recovering,
-            false => Fitness::Fit,
-        };
+        let is_recovering = self.recovery.note(worst.is_some(), now) || is_unsteady;
+        let without_fault = if is_recovering { Fitness::Recovering } else { Fitness::Fit };
         let Declared { unfit_replicas, closed_ports, .. } = &sample.declared;
         let ms = |delay: Duration| delay.as_millis() as u64;
         Condition {
@@ -148,7 +147,9 @@ impl Monitor {
             typical_commit_ms: self.commits.typical(now).map(ms),
             abandoned_commit_ms: self.commits.abandoned(now).map(ms),
             lagging: sample.peers.iter().filter(|(_, peer)| peer.lags).map(|(node, _)| node.0).collect(),
+            late: sample.peers.iter().filter(|(_, peer)| peer.is_late).map(|(node, _)| node.0).collect(),
             unsteady: self.findings.unsteady_peers.iter().map(|node| node.0).collect(),
+            is_unsteady,
             disk_failed_ms: self.disk_failed_since.map(|since| ms(now - since)),
         }
     }

@@ -30,7 +30,7 @@ impl Cluster {
                     round_trip: ms(1),
                     age: ms(1),
                     condition: Some(Arc::clone(condition)),
-                    lags: false,
+                    ..PeerLink::default()
                 };
                 let peers = (0..).map(NodeId).zip(self.conditions.iter().map(link)).filter(|(peer, _)| peer.0 != id);
                 let mut sample = Sample { peers: peers.collect(), ..Sample::default() };
@@ -85,8 +85,12 @@ fn reports_from_before_a_common_delay_make_no_node_distant() {
     let before = cluster.conditions.clone();
     let busy = |_, sample: &mut Sample, age| {
         for (peer, link) in &mut sample.peers {
-            *link =
-                PeerLink { round_trip: ms(900), age, condition: Some(before[peer.0 as usize].clone()), lags: false };
+            *link = PeerLink {
+                round_trip: ms(900),
+                age,
+                condition: Some(before[peer.0 as usize].clone()),
+                ..PeerLink::default()
+            };
         }
     };
     assert_eq!(cluster.run(8, busy), [Fit; 3]);
@@ -224,6 +228,7 @@ fn a_node_that_keeps_disappearing_waits_ever_longer_for_leaders() {
     let gone = [(0, 1), (0, 2), (1, 0), (2, 0)];
     for wait in [0, 15, 30, 60] {
         cluster.run(5, cut(&gone));
+        assert_eq!(cluster.monitors[1].findings.unsteady_peers.is_empty(), wait == 0, "known before its return");
         let mut waited = 0;
         while {
             cluster.run(1, |_, _, _| ());
@@ -232,7 +237,7 @@ fn a_node_that_keeps_disappearing_waits_ever_longer_for_leaders() {
             assert_eq!(cluster.monitors[1].findings.unsteady_peers, [NodeId(0)].into());
             assert!(cluster.monitors[0].findings.unsteady_peers.is_empty(), "its peers have not disappeared");
             waited += 1;
-            assert_eq!(cluster.run(0, |_, _, _| ()), [Unsteady, Fit, Fit], "so it hands over what it still leads");
+            assert!(cluster.conditions[0].is_unsteady, "so it hands over what it still leads");
         }
         assert_eq!(waited, wait);
     }

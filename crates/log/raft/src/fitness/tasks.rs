@@ -102,7 +102,8 @@ pub(crate) async fn hand_over_while_unfit(registry: Weak<Registry>) {
 
 /// A node that stops hands over in the order of its shutdown.
 fn may_have_to_hand_over(condition: &Condition) -> bool {
-    let has_fault = condition.fitness() > Fitness::Recovering || !condition.unfit_replicas.is_empty();
+    let has_fault =
+        condition.fitness() > Fitness::Recovering || condition.is_unsteady || !condition.unfit_replicas.is_empty();
     has_fault && condition.fitness() < Fitness::Stopping
 }
 

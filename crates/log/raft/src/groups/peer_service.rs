@@ -6,6 +6,7 @@ use std::future::Ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use futures::StreamExt;
 use http::{Request, Response};
 use tonic::Status;
 use tonic::body::Body;
@@ -14,7 +15,7 @@ use tonic::server::NamedService;
 
 use super::Registry;
 use super::request_stream::RequestStream;
-use crate::transport::{EXCHANGE, FrameWriter, PeerRefusal};
+use crate::transport::{EXCHANGE, FrameReader, FrameWriter, PeerRefusal, checksum};
 
 /// The gRPC service of the peer transport.
 #[derive(Clone)]
@@ -39,8 +40,14 @@ impl Server {
         let identities = self.registry.node.peers.identities();
         let caller = identities.recognise(request.headers()).map_err(refusal)?;
         let from = caller.node;
-        let answers = RequestStream::new(self.registry.clone(), caller, request.into_body());
+        let has_checksums = checksum::is_announced(request.headers());
+        let requests = FrameReader::new(request.into_body(), has_checksums);
+        let answers = RequestStream::new(self.registry.clone(), caller, requests);
+        let answers = answers.map(move |frame| if has_checksums { checksum::add(frame) } else { frame });
         let mut response = Response::new(Body::new(FrameWriter::new(answers)));
+        if has_checksums {
+            checksum::announce(response.headers_mut());
+        }
         response.headers_mut().insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
         identities.write_answer(response.headers_mut(), from);
         Ok(response)

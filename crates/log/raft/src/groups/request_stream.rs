@@ -44,10 +44,10 @@ pub(super) struct RequestStream {
 }
 
 impl RequestStream {
-    pub(super) fn new(registry: Arc<Registry>, caller: PeerIdentity, body: Body) -> RequestStream {
+    pub(super) fn new(registry: Arc<Registry>, caller: PeerIdentity, requests: FrameReader<Body>) -> RequestStream {
         let (from, peers) = (caller.node, registry.node.peers.clone());
         let verification = async move { peers.identities().verify(&caller).await.is_ok() }.boxed();
-        let (requests, answers) = (FrameReader::new(body), FuturesUnordered::new());
+        let answers = FuturesUnordered::new();
         RequestStream { registry, from, verification: Some(verification), requests, ended: false, answers }
     }
 

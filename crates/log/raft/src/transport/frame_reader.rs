@@ -1,6 +1,6 @@
 //! Reads frames from the body of a gRPC call. The frames share the buffers that the connection delivers.
 //!
-//! Holds: a frame is whole or is not handed out; a length beyond the limit ends the stream.
+//! Holds: a frame is whole or is not handed out; a length beyond the limit or a wrong [`checksum`] ends the stream.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes};
 use http_body::Body;
 
 use super::Frame;
+use super::checksum::{self, CHECKSUM_BYTES};
 
 /// Bytes of one message at most.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -18,6 +19,7 @@ const PREFIX_BYTES: usize = 5;
 /// Takes frames out of a body.
 pub(crate) struct FrameReader<B> {
     body: B,
+    has_checksums: bool,
     chunks: VecDeque<Bytes>,
     bytes: usize,
     /// Length of the frame whose prefix has been read.
@@ -25,17 +27,27 @@ pub(crate) struct FrameReader<B> {
 }
 
 impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
-    pub(crate) fn new(body: B) -> FrameReader<B> {
-        FrameReader { body, chunks: VecDeque::new(), bytes: 0, awaited: None }
+    pub(crate) fn new(body: B, has_checksums: bool) -> FrameReader<B> {
+        FrameReader { body, has_checksums, chunks: VecDeque::new(), bytes: 0, awaited: None }
     }
 
-    /// The next frame; `None` once the stream has ended or broken, or has sent a malformed prefix.
+    /// The next frame; `None` once the stream has ended or broken, or has sent a malformed frame.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Frame>> {
         loop {
             match self.split() {
+                Ok(Some(frame)) if self.has_checksums => {
+                    let intact = checksum::verify(frame);
+                    if intact.is_none() {
+                        tracing::warn!(
+                            "a message from another node was changed on its way; closing the stream, so that it is sent \
+                             again. Check the network cards and proxies between the nodes"
+                        );
+                    }
+                    return Poll::Ready(intact);
+                }
                 Ok(Some(frame)) => return Poll::Ready(Some(frame)),
                 Ok(None) => {}
-                Err(TooLong) => return Poll::Ready(None),
+                Err(BadPrefix) => return Poll::Ready(None),
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => {
@@ -55,18 +67,20 @@ impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
     }
 
     /// The next frame, if all of it has arrived.
-    fn split(&mut self) -> Result<Option<Frame>, TooLong> {
-        if self.awaited.is_none() && self.bytes >= PREFIX_BYTES {
-            let mut prefix = [0; PREFIX_BYTES];
-            self.take(PREFIX_BYTES).into_iter().fold(0, |at, part| {
+    fn split(&mut self) -> Result<Option<Frame>, BadPrefix> {
+        let guard_bytes = if self.has_checksums { CHECKSUM_BYTES } else { 0 };
+        if self.awaited.is_none() && self.bytes >= PREFIX_BYTES + guard_bytes {
+            let mut prefix = [0; PREFIX_BYTES + CHECKSUM_BYTES];
+            self.take(PREFIX_BYTES + guard_bytes).into_iter().fold(0, |at, part| {
                 prefix[at..at + part.len()].copy_from_slice(&part);
                 at + part.len()
             });
-            let (compressed, length) = (prefix[0], (&prefix[1..]).get_u32() as usize);
-            if compressed != 0 || length > MESSAGE_BYTES_MAX {
-                return Err(TooLong);
+            let mut prefix = &prefix[..];
+            let (compressed, length, inverted) = (prefix.get_u8(), prefix.get_u32(), prefix.get_u32());
+            if compressed != 0 || length as usize > MESSAGE_BYTES_MAX || (self.has_checksums && inverted != !length) {
+                return Err(BadPrefix);
             }
-            self.awaited = Some(length);
+            self.awaited = Some((length as usize).checked_sub(guard_bytes).ok_or(BadPrefix)?);
         }
         match self.awaited {
             Some(length) if self.bytes >= length => {
@@ -95,8 +109,8 @@ impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
     }
 }
 
-/// A frame is longer than the limit, or claims to be compressed.
-struct TooLong;
+/// A frame's length is wrong or beyond the limit, or it claims to be compressed.
+struct BadPrefix;
 
 #[cfg(test)]
 mod tests {
@@ -133,7 +147,7 @@ mod tests {
     }
 
     fn received(chunks: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
-        let mut incoming = FrameReader::new(Chunks(chunks.into_iter().collect()));
+        let mut incoming = FrameReader::new(Chunks(chunks.into_iter().collect()), false);
         let mut context = Context::from_waker(std::task::Waker::noop());
         let mut frames = Vec::new();
         while let Poll::Ready(Some(frame)) = incoming.poll_next(&mut context) {
@@ -165,13 +179,29 @@ mod tests {
         let large = Bytes::from(vec![7; 64 * 1024]);
         let frame = Frame { parts: vec![Bytes::from_static(b"head"), large.clone()] };
         let chunks = sent(vec![frame]);
-        let mut incoming = FrameReader::new(Chunks(chunks.into()));
+        let mut incoming = FrameReader::new(Chunks(chunks.into()), false);
         let Poll::Ready(Some(mut frame)) = incoming.poll_next(&mut Context::from_waker(std::task::Waker::noop()))
         else {
             panic!("the frame is there")
         };
         assert_eq!(frame.take(4).unwrap(), "head");
         assert_eq!(frame.take(large.len()).unwrap().as_ptr(), large.as_ptr());
+    }
+
+    #[test]
+    fn any_changed_bit_ends_a_stream_with_checksums_without_a_wait_for_more_bytes() {
+        let intact = sent(vec![checksum::add(Frame::whole(Bytes::from_static(b"entry")))]).concat();
+        let first = |bytes: Vec<u8>| {
+            let mut incoming = FrameReader::new(Chunks([bytes.into()].into()), true);
+            let frame = incoming.poll_next(&mut Context::from_waker(std::task::Waker::noop()));
+            (frame.map(|frame| frame.map(Frame::into_bytes)), incoming.awaited)
+        };
+        assert_eq!(first(intact.clone()), (Poll::Ready(Some("entry".into())), None));
+        for bit in 0..8 * intact.len() {
+            let mut changed = intact.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(first(changed), (Poll::Ready(None), None), "bit {bit}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
@@ -23,7 +23,7 @@ use super::catch_up::Pacer;
 use super::commit_news::CommitNews;
 use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
-use super::{Frame, Identities, Reply, Request};
+use super::{Frame, Identities, Reply, Request, checksum};
 use crate::adapter::codec::TypeConfig;
 
 /// Frames that may wait for the socket.
@@ -220,7 +220,12 @@ impl PeerStream {
         events: &impl Fn(StreamEvent),
     ) -> StreamEnd {
         let (sender, receiver) = mpsc::channel(QUEUE_FRAMES);
-        let frames = FrameWriter::new(ReceiverStream::new(receiver));
+        // No frame is queued before the response has decided this.
+        let adds_checksums = Arc::new(AtomicBool::new(false));
+        let frames = FrameWriter::new(futures::StreamExt::map(ReceiverStream::new(receiver), {
+            let adds_checksums = adds_checksums.clone();
+            move |frame| if adds_checksums.load(Ordering::Acquire) { checksum::add(frame) } else { frame }
+        }));
         let body = match self.pacer.clone() {
             Some(pacer) => Body::new(pacer.pace(frames)),
             None => Body::new(frames),
@@ -231,6 +236,7 @@ impl PeerStream {
             .header(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE)
             .body(body)
             .expect("path and headers are well formed");
+        checksum::announce(request.headers_mut());
         let named_cluster = identities.write_request(request.headers_mut(), Some(to));
         if std::future::poll_fn(|context| channel.poll_ready(context)).await.is_err() {
             return StreamEnd::Broken;
@@ -247,10 +253,12 @@ impl PeerStream {
         if response.status() != http::StatusCode::OK || identities.confirm(response.headers(), to).is_err() {
             return StreamEnd::Refused;
         }
+        let has_checksums = checksum::is_announced(response.headers());
+        adds_checksums.store(has_checksums, Ordering::Release);
         let stream = self.begin(sender);
         events(StreamEvent::Up);
         tokio::select! {
-            () = stream.take_replies(FrameReader::new(response.into_body())) => {}
+            () = stream.take_replies(FrameReader::new(response.into_body(), has_checksums)) => {}
             () = self.send_due_commits(&stream) => {}
         }
         identities.on_disconnect(to);

@@ -29,7 +29,7 @@ use crate::Options;
 use crate::adapter::codec::TypeConfig;
 use crate::fitness::condition::Condition;
 use crate::fitness::monitor::PeerLink;
-use crate::timing::{BUSY_TIMER_DELAY, RPC_TIMEOUT};
+use crate::timing::{BUSY_TIMER_DELAY, READ_DELAY_MAX, RPC_TIMEOUT};
 
 /// A peer appeared or disappeared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +56,6 @@ const LATE_RETRIES_MAX: u32 = 4;
 const PINGS_MISSED: u32 = 2;
 /// Maximum bytes of unanswered requests on one stream to another node, over all groups.
 const PEER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// A peer lags if entries have waited this long for its reply.
-const LAGGING_FROM: Duration = Duration::from_millis(500);
 /// Makes a ping fill the largest packets, even with jumbo frames.
 const PING_PADDING_BYTES: usize = 9_000;
 
@@ -195,9 +193,10 @@ impl Peers {
     /// The peers that answer pings, including those with a stalled disk.
     pub(crate) fn links(&self) -> BTreeMap<NodeId, PeerLink> {
         let peers = self.peers.read();
-        let lags = |peer: &Peer| peer.catch_up.user_count() > 0 || peer.data.longest_wait() >= LAGGING_FROM;
         let present = |(node, (link, at)): (&NodeId, &(PeerLink, Instant))| {
-            (*node, PeerLink { age: link.age + at.elapsed(), lags: peers.get(node).is_some_and(lags), ..link.clone() })
+            let is_late = peers.get(node).is_some_and(|peer| peer.data.longest_wait() >= READ_DELAY_MAX);
+            let lags = is_late || peers.get(node).is_some_and(|peer| peer.catch_up.user_count() > 0);
+            (*node, PeerLink { age: link.age + at.elapsed(), is_late, lags, ..link.clone() })
         };
         self.links.read().iter().map(present).collect()
     }
@@ -391,7 +390,7 @@ impl Peers {
         };
         self.links
             .write()
-            .insert(node, (PeerLink { round_trip, age: round_trip, condition, lags: false }, Instant::now()));
+            .insert(node, (PeerLink { round_trip, age: round_trip, condition, ..PeerLink::default() }, Instant::now()));
         if let Some(PingAnswer { now, disk_full, durable_block }) = answer {
             // An answer that was held up, for example while this process was frozen, would show a clock that is behind.
             let is_late = round_trip > self.options.timing.ping_timeout;

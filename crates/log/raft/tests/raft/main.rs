@@ -1,6 +1,7 @@
 //! Raft groups of real nodes in one process.
 
 mod catch_up;
+mod corruption;
 mod cramped;
 mod crowd;
 mod fence;

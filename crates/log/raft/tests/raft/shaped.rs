@@ -36,12 +36,14 @@ struct Port {
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) line: Arc<Mutex<Line>>,
+    /// One bit is changed in the next occurrence of these bytes.
+    pub(crate) to_corrupt: Arc<Mutex<Option<&'static [u8]>>>,
     ports: Arc<Mutex<Vec<Port>>>,
 }
 
 impl Network {
     pub(crate) fn new(line: Line) -> Network {
-        Network { line: Arc::new(Mutex::new(line)), ports: Arc::default() }
+        Network { line: Arc::new(Mutex::new(line)), to_corrupt: Arc::default(), ports: Arc::default() }
     }
 
     /// Starts nodes 1 to `count`, and introduces them to each other.
@@ -101,8 +103,16 @@ impl Network {
         });
         let mut buffer = vec![0; BUFFER_BYTES];
         while let Ok(count @ 1..) = source.read(&mut buffer).await {
+            self.corrupt(&mut buffer[..count]);
             let _ = queue.send((self.arrival(from, to, count), buffer[..count].to_vec()));
         }
+    }
+
+    fn corrupt(&self, bytes: &mut [u8]) {
+        self.to_corrupt.lock().take_if(|wanted| {
+            let found = bytes.windows(wanted.len()).position(|window| window == *wanted);
+            found.inspect(|at| bytes[*at] ^= 1).is_some()
+        });
     }
 
     fn arrival(&self, from: usize, to: usize, bytes: usize) -> Instant {
