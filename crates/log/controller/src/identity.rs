@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thalweg_raft::{PeerRecord, Run};
 use thalweg_types::{GroupId, Incarnation, NodeId};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use crate::membership::moves::Moves;
@@ -171,6 +172,15 @@ pub trait IdentityStore: Send + Sync + 'static {
 #[error("cannot save the node's identity: {0}")]
 pub struct SaveError(#[from] io::Error);
 
+/// Runs `write` so that the runtime can run other tasks meanwhile. Otherwise a slow disk would keep the node from
+/// answering any request.
+pub fn beside_other_tasks<T>(write: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
+        _ => write(),
+    }
+}
+
 /// The identity in memory, always equal to the one on disk.
 pub(crate) struct Keeper {
     store: Arc<dyn IdentityStore>,
@@ -199,7 +209,8 @@ impl Keeper {
 
     /// Passes the identity to `change`, and saves it if it was modified. Returns the result of `change`.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Identity) -> T) -> Result<T, SaveError> {
-        let _one_at_a_time = self.changing.lock();
+        // The holder of the lock may be waiting for a stalled disk.
+        let _one_at_a_time = self.changing.try_lock().unwrap_or_else(|| beside_other_tasks(|| self.changing.lock()));
         let mut next = self.get();
         let said = change(&mut next);
         if next != *self.current.borrow() {

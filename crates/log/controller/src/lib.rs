@@ -55,7 +55,10 @@ mod start;
 mod testing;
 mod usage;
 
-pub use identity::{Belonging, Identity, IdentityStore, KnownPeer, Member, MemoryIdentity, PendingRecovery, SaveError};
+pub use identity::{
+    Belonging, Identity, IdentityStore, KnownPeer, Member, MemoryIdentity, PendingRecovery, SaveError,
+    beside_other_tasks,
+};
 pub use image::{ClusterImage, Followers, Leader, NodeProblems};
 pub use key_reports::KeyReports;
 pub use leaderless::Leaderless;

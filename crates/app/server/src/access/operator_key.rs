@@ -20,7 +20,6 @@ use thalweg_tls::private_file;
 use tokio::sync::watch;
 
 use crate::Config;
-use crate::data::identity::beside_other_tasks;
 
 /// The pause after the file could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -74,7 +73,7 @@ async fn follow(
         if let Some(((id, secret), _)) = &wanted
             && wanted != kept
         {
-            let outcome = beside_other_tasks(|| write(&path, id, secret, keys));
+            let outcome = thalweg_controller::beside_other_tasks(|| write(&path, id, secret, keys));
             written.send_replace(true);
             if let Err(error) = outcome {
                 tracing::warn!(%error, path = %path.display(), "cannot write the operator's access key");

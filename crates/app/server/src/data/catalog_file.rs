@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use thalweg_controller::CatalogStore;
+use thalweg_controller::{CatalogStore, beside_other_tasks};
 use thalweg_storage::Sealing;
 use thalweg_types::crc32c;
 use thalweg_wal::{Disk, OpenMode};
 
-use super::identity::{beside_other_tasks, replace_file};
+use super::identity::replace_file;
 
 const FILE: &str = "catalog";
 

@@ -13,11 +13,10 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use thalweg_controller::{Identity, IdentityStore};
+use thalweg_controller::{Identity, IdentityStore, beside_other_tasks};
 use thalweg_storage::Sealing;
 use thalweg_types::{Incarnation, NodeId};
 use thalweg_wal::{Disk, OpenMode};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 const FILE: &str = "identity.json";
 
@@ -123,15 +122,6 @@ impl IdentityStore for IdentityFile {
         }
         let bytes = serde_json::to_vec_pretty(&identity)?;
         beside_other_tasks(|| replace_file(&*self.disk, &self.dir, FILE, &bytes))
-    }
-}
-
-/// Runs `write` so that the runtime can run other tasks meanwhile. Otherwise a slow disk would keep the node from
-/// answering any request.
-pub(crate) fn beside_other_tasks<T>(write: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
-        _ => write(),
     }
 }
 
