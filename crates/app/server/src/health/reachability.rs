@@ -17,13 +17,14 @@ use thalweg_client::in_domain;
 use thalweg_controller::{ClusterImage, Problems, Topic};
 use thalweg_raft::{Fitness, RaftGroups};
 use thalweg_types::{GroupId, NodeId};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Time between two checks of all addresses.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// An address that accepts no connection within this time fails.
+/// An address that does not respond within this time fails.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// So many failures in a row are a problem. Fewer come with restarts.
 const FAILURES_MIN: u32 = 3;
@@ -113,7 +114,7 @@ async fn check(
     let nodes = image.catalog.nodes().filter(|node| running.contains(&node.id));
     let checks = nodes.map(async |node| {
         let address = in_domain(&node.public_address, inner_domain).unwrap_or_else(|| node.public_address.clone());
-        let why = connect(&address).await?;
+        let why = probe(&address).await?;
         Some((node.id, address, why))
     });
     let failed = join_all(checks).await.into_iter().flatten();
@@ -128,6 +129,26 @@ async fn check(
 async fn connect(address: &str) -> Option<String> {
     match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(connected) => connected.err().map(|error| error.to_string()),
+        Err(_) => Some(format!("no response within {CONNECT_TIMEOUT:?}")),
+    }
+}
+
+/// Why no node serves the address; `None` if one does. The kernel or a proxy may accept connections that nothing reads. So
+/// this abandons a request after its first byte, which a node answers by closing the connection, with or without TLS.
+async fn probe(address: &str) -> Option<String> {
+    let exchange = async {
+        let mut socket = TcpStream::connect(address).await?;
+        let closed = async {
+            socket.write_all(b"P").await?;
+            socket.shutdown().await?;
+            socket.read(&mut [0]).await
+        };
+        // A reset is a response too.
+        drop(closed.await);
+        std::io::Result::Ok(())
+    };
+    match timeout(CONNECT_TIMEOUT, exchange).await {
+        Ok(ended) => ended.err().map(|error| error.to_string()),
         Err(_) => Some(format!("no response within {CONNECT_TIMEOUT:?}")),
     }
 }
@@ -206,6 +227,19 @@ mod tests {
         let _listener = tokio::net::TcpListener::bind(&address).await.unwrap();
         found.wait_for(Option::is_none).await.unwrap();
         until_found("127.0.0.1:0".to_owned(), || true).wait_for(Option::is_none).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_port_that_accepts_connections_fails_until_it_reads_them() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        assert!(probe(&address).await.unwrap().contains("no response"));
+        tokio::spawn(async move {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                drop(socket.read_to_end(&mut Vec::new()).await);
+            }
+        });
+        assert_eq!(probe(&address).await, None);
     }
 
     #[tokio::test]
