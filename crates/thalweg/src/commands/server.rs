@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use thalweg_server::{Config, Listeners, Node, Setting, available_memory_bytes, create_files_privately, start_again};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::logging;
 use super::signals::{Signals, unless_asked};
@@ -100,6 +101,8 @@ pub(crate) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     }
     // Before the data is opened, which can take long. The first process of a container ignores signals without a handler.
     let mut signals = Signals::listen();
+    // With a handler, a write beyond the limit for file sizes fails and is logged, instead of ending the process silently.
+    drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())));
     allocator::adapt_to(config.memory_bytes.unwrap_or_else(available_memory_bytes));
     create_files_privately(&config.data_dir);
     let listeners = Listeners::bind(&config).await?;
