@@ -91,9 +91,10 @@ fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<Str
             Some(format!("node {id} is dead, and has no replicas left. Restart it, or run `thalweg admin remove {id}`"))
         }
         (NodeState::Dead, _) => Some(format!(
-            "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes. \
-             Restart the node or, if its disk is lost, run `thalweg admin remove {id}`. If a shard is being repaired or \
-             its replicas disagree, it waits for the node; then run `thalweg admin drain --no-wait {id}` before the removal"
+            "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes, \
+             unless repairs are paused. Restart the node or, if its disk is lost, run `thalweg admin remove {id}`. If a \
+             shard is being repaired or its replicas disagree, it waits for the node; then run `thalweg admin drain \
+             --no-wait {id}` before the removal"
         )),
         (_, false) => Some(format!(
             "node {id} is out of contact. Check that it is running and that its peer port is reachable, and do not \
