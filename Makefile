@@ -141,7 +141,7 @@ test-replicas: ## compare every replica with a ledger through trims, drains, res
 	$(BUILD_TESTED)
 	tests/replicas/run $(TESTED) -m 'not old_release and not recovery' $(ARGS)
 
-test-recovery: ## lose drawn sets of nodes for good, and follow the advice of the commands (ARGS="-k drawn --seed=100 --seeds=50")
+test-recovery: ## stop nodes, lose drawn sets of them for good, and follow the advice of the commands (ARGS="-k drawn --seed=100 --seeds=50")
 	$(BUILD_TESTED)
 	tests/replicas/run $(TESTED) -m 'recovery and not old_release' $(ARGS)
 

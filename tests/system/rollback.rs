@@ -95,6 +95,8 @@ async fn a_checkpoint_of_the_first_restore_skips_no_record_of_the_second() {
     write(&first, 100..120).await;
     let checkpoint = read_to_the_end(&first).await;
     drop(cluster);
+    // The clock provides a new shard ID four times per second.
+    tokio::time::sleep(Duration::from_millis(250)).await;
 
     let (_cluster, second) = start(1).await;
     restore(&second, &store, &created.backup, &orders()).await;
