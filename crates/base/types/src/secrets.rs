@@ -11,6 +11,8 @@ pub const MASK: &str = "***";
 /// A parameter of a query is a secret if its name contains one of these, or if its value is as long as a token.
 const SECRET_WORDS: [&str; 9] = ["auth", "code", "credential", "key", "pass", "pwd", "secret", "sig", "token"];
 const TOKEN_BYTES_MIN: usize = 16;
+/// A word of a name may end with a year.
+const NAME_DIGITS_MAX: usize = 4;
 /// A segment of a path is a secret, as in the webhooks of chat services, if it has a word of letters and digits this long.
 const PATH_TOKEN_BYTES_MIN: usize = 20;
 
@@ -22,8 +24,24 @@ fn is_path_token(segment: &str) -> bool {
     segment == MASK || segment.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_random)
 }
 
+/// Whether a value reads like a name, such as `checkout-service-eu1`: short lower-case words with separators.
+fn is_name(value: &str) -> bool {
+    let is_word = |word: &str| {
+        let letters = word.trim_end_matches(|letter: char| letter.is_ascii_digit());
+        letters.len() < TOKEN_BYTES_MIN
+            && word.len() - letters.len() <= NAME_DIGITS_MAX
+            && letters.bytes().all(|letter| letter.is_ascii_lowercase())
+    };
+    value.split(['-', '_', '.', ':', ',', '/']).all(is_word) && !SECRET_WORDS.iter().any(|word| value.contains(word))
+}
+
 /// Where an address has its password, or a user without one, and the tokens of its path and its query. In order.
 fn secret_ranges(address: &str) -> Vec<Range<usize>> {
+    ranges_of(address, |_| false)
+}
+
+/// The same, without the long values of the query that are known to be harmless.
+fn ranges_of(address: &str, is_harmless: fn(&str) -> bool) -> Vec<Range<usize>> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
     let start = address.len() - rest.len();
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -49,7 +67,7 @@ fn secret_ranges(address: &str) -> Vec<Range<usize>> {
             let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
             let name = name.to_ascii_lowercase();
             let is_named = SECRET_WORDS.iter().any(|word| name.contains(word));
-            if is_named || value.len() >= TOKEN_BYTES_MIN || value == MASK {
+            if is_named || value.len() >= TOKEN_BYTES_MIN && !is_harmless(value) || value == MASK {
                 ranges.push(end - value.len()..end);
             }
             end += 1;
@@ -66,8 +84,18 @@ pub fn secrets_of(address: &str) -> impl Iterator<Item = &str> {
 
 /// The address with [`MASK`] in place of its password and of its tokens.
 pub fn masked_address(address: &str) -> String {
+    with_masks(address, secret_ranges(address))
+}
+
+/// As [`masked_address`], but values that read like names stay. This is for callers that compare the address with their own,
+/// and never send it back.
+pub fn masked_address_with_names(address: &str) -> String {
+    with_masks(address, ranges_of(address, is_name))
+}
+
+fn with_masks(address: &str, ranges: Vec<Range<usize>>) -> String {
     let mut masked = address.to_owned();
-    secret_ranges(address).into_iter().rev().for_each(|range| masked.replace_range(range, MASK));
+    ranges.into_iter().rev().for_each(|range| masked.replace_range(range, MASK));
     masked
 }
 
@@ -111,6 +139,28 @@ mod tests {
             ("resize", "resize"),
         ] {
             assert_eq!(masked_address(given), shown);
+        }
+    }
+
+    #[test]
+    fn names_can_stay_but_tokens_cannot() {
+        for name in ["checkout-service-eu", "env:production,team:billing", "orders.eu-central-1.v2"] {
+            let address = format!("https://logs/in?source={name}");
+            assert_eq!(masked_address_with_names(&address), address);
+            assert_eq!(
+                masked_address_with_names(&format!("https://logs/in?token={name}")),
+                "https://logs/in?token=***"
+            );
+        }
+        for token in [
+            "0123456789abcdef",
+            "abcdefghijklmnopq",
+            "123e4567-e89b-12d3-a456-426614174000",
+            "xoxb-1234567890-abcdef",
+            "aB3d-E6gH-9jK2-mN5p",
+            "our-secret-for-logs",
+        ] {
+            assert_eq!(masked_address_with_names(&format!("https://logs/in?t={token}")), "https://logs/in?t=***");
         }
     }
 

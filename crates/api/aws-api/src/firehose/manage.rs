@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use thalweg_aws_protocol::firehose::{DeliveryStream, rules};
 use thalweg_aws_protocol::{ApiError, Struct, Value};
+use thalweg_types::secrets;
 
 use super::store::DeliveryStreams;
 use super::{arn, named};
@@ -24,10 +25,16 @@ pub(super) async fn delete(store: &impl DeliveryStreams, call: &Call, input: &St
 
 pub(super) async fn describe(store: &impl DeliveryStreams, call: &Call, input: &Struct) -> Result<Struct, ApiError> {
     let mut stream = named(store, call, input).await?;
-    // Terraform compares the address with its own, so a caller that may set it sees one without a password in full.
-    let has_login = |address: &&str| address.split(['/', '?']).nth(2).is_some_and(|authority| authority.contains('@'));
-    let is_hidden = |address: &&str| has_login(address) || !store.may_configure(&stream);
-    if let Some(masked) = stream.destination.address().filter(is_hidden).map(thalweg_types::secrets::masked_address) {
+    // Terraform compares the address with its own. So unless the address has a password, a caller that may set it sees all of
+    // it, and other callers see all but its tokens.
+    let masked = stream.destination.address().and_then(|address| {
+        let has_login = address.split(['/', '?']).nth(2).is_some_and(|authority| authority.contains('@'));
+        match has_login {
+            true => Some(secrets::masked_address(address)),
+            false => (!store.may_configure(&stream)).then(|| secrets::masked_address_with_names(address)),
+        }
+    });
+    if let Some(masked) = masked {
         stream.destination.set_address(&masked);
     }
     let mut description = stream.describe(arn(call, &stream.name));
