@@ -50,10 +50,11 @@ class Call:
     def __init__(self, cluster, target, body):
         self.cluster, self.target, self.body = cluster, target, body
         self.id = str(uuid.uuid4())
+        self.agent = "test"
 
     def attempt(self, number):
         address = self.cluster.address(number or 0)
-        headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": self.target}
+        headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": self.target, "user-agent": self.agent}
         headers |= {"amz-sdk-invocation-id": self.id} | ({"amz-sdk-request": f"attempt={number}"} if number else {})
         request = AWSRequest("POST", f"http://{address}/", headers, json.dumps(self.body))
         SigV4Auth(Credentials(*KEY), self.target.split("_")[0].lower(), REGION).add_auth(request)
@@ -79,6 +80,21 @@ def test_every_attempt_returns_the_original_result(cluster, options):
     for call in put_record(cluster, stream), put_records(cluster, stream, 500):
         assert call.attempt(2) == call.attempt(3) == call.attempt(1)
     assert len(cluster.records(stream)) == 501
+
+
+@pytest.mark.parametrize(
+    ("agent", "numbers"),
+    [("aws-sdk-dotnet-coreclr/4.0.1.0 ua/2.1", (1, 1, 1, 2)), ("aws-sdk-ruby3/3.226.0 ua/2.1", (None, None, None))],
+)
+def test_attempts_of_sdks_without_usable_numbers_are_stored_once(cluster, agent, numbers):
+    stream = cluster.create("--shards", "2")
+    # Calls with equal bodies are still different calls.
+    for call in put_record(cluster, stream), put_record(cluster, stream), put_records(cluster, stream):
+        call.agent = agent
+        with ThreadPoolExecutor() as pool:
+            first, *others = pool.map(call.attempt, numbers)
+        assert all(other == first for other in [*others, call.attempt(numbers[0])])
+    assert len(cluster.records(stream)) == 42
 
 
 def test_a_doubtful_request_is_written(cluster):

@@ -13,6 +13,10 @@ use thalweg_types::calls::CallAttempt;
 
 use crate::http::query::header;
 
+/// How the `user-agent` of the SDKs begins that draw a random id for each call, but whose attempt numbers are unusable.
+/// The SDK for .NET repeats a number after a broken connection, and Ruby's default mode sends none.
+const UNNUMBERED_SDKS: [&str; 2] = ["aws-sdk-dotnet", "aws-sdk-ruby3/"];
+
 /// A request that an SDK may send again, or has sent before.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Invocation {
@@ -22,16 +26,19 @@ pub(crate) struct Invocation {
 }
 
 impl Invocation {
-    /// `None` unless the request has an invocation id and an attempt number.
+    /// `None` unless the request has an invocation id, and either an attempt number or one of the [`UNNUMBERED_SDKS`].
     pub(crate) fn of(parts: &Parts, access_key: &str, body: &[u8], nonce: u32) -> Option<Invocation> {
         let id = header(parts, "amz-sdk-invocation-id").filter(|id| !id.is_empty())?;
-        let fields = header(parts, "amz-sdk-request")?;
+        let fields = header(parts, "amz-sdk-request").unwrap_or_default();
         let field =
             |name: &str| fields.split(';').find_map(|field| field.trim().strip_prefix(name)?.parse::<u8>().ok());
-        let number = field("attempt=").filter(|number| *number > 0)?;
+        let counted = field("attempt=").filter(|number| *number > 0);
+        let agent = header(parts, "user-agent").unwrap_or_default();
+        let is_unnumbered = UNNUMBERED_SDKS.iter().any(|sdk| agent.starts_with(sdk));
+        let number = if is_unnumbered { CallAttempt::UNNUMBERED } else { counted? };
         let operation = header(parts, "x-amz-target")?;
         let call_id = digest(&[id.as_bytes(), access_key.as_bytes(), operation.as_bytes(), body]);
-        let is_last = field("max=").is_some_and(|max| number >= max);
+        let is_last = counted.zip(field("max=")).is_some_and(|(counted, max)| counted >= max);
         Some(Invocation { attempt: CallAttempt { call_id, number, nonce }, is_last })
     }
 

@@ -20,7 +20,7 @@ const BITMAP_BYTES_MAX: usize = 64;
 pub struct CallAttempt {
     /// The same in all attempts of the call.
     pub call_id: u128,
-    /// As the SDK counts, from 1.
+    /// As the SDK counts, from 1, or [`CallAttempt::UNNUMBERED`].
     pub number: u8,
     /// Drawn by the node for each request. It distinguishes the node's own retransmission from another request that has
     /// the same number.
@@ -28,9 +28,24 @@ pub struct CallAttempt {
 }
 
 impl CallAttempt {
+    /// The number of every attempt of an SDK that draws a new id for each call, but does not count its attempts reliably.
+    /// Earlier releases see the same number twice, and write the records again.
+    pub const UNNUMBERED: u8 = 0;
+
+    /// Whether it may be any attempt but the first.
+    pub fn may_be_retry(self) -> bool {
+        self.number != 1
+    }
+
     /// Whether one of the two may be a retry of the other.
     pub fn may_repeat(self, other: CallAttempt) -> bool {
-        self.call_id == other.call_id && self.number != other.number
+        let is_other_request = self.number == CallAttempt::UNNUMBERED && self.nonce != other.nonce;
+        self.call_id == other.call_id && (self.number != other.number || is_other_request)
+    }
+
+    /// Whether two requests with the same call id must belong to different calls, because an SDK sends each number once.
+    pub fn collides_with(self, other: CallAttempt) -> bool {
+        self.number == other.number && self.nonce != other.nonce && self.number != CallAttempt::UNNUMBERED
     }
 }
 
@@ -106,7 +121,7 @@ impl BatchCalls {
     /// Whether the two contain different attempts of one call. This takes linear time unless there are retries.
     pub fn may_repeat(&self, other: &BatchCalls) -> bool {
         let has_retry_of = |retries: &BatchCalls, all: &BatchCalls| {
-            let mut retries = retries.parts().filter(|part| part.attempt.number != 1);
+            let mut retries = retries.parts().filter(|part| part.attempt.may_be_retry());
             retries.any(|retry| all.parts().any(|part| part.attempt.may_repeat(retry.attempt)))
         };
         has_retry_of(self, other) || has_retry_of(other, self)

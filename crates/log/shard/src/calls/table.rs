@@ -79,7 +79,7 @@ impl CallHistory {
     }
 
     fn add(&mut self, found: CallAttempt) {
-        let collides = |other: &CallAttempt| other.number == found.number && other.nonce != found.nonce;
+        let collides = |other: &CallAttempt| other.collides_with(found);
         self.is_ambiguous |= self.seen.len() >= PARTS_MAX || collides(&self.arriving) || self.seen.iter().any(collides);
         self.seen.push(found);
     }

@@ -20,7 +20,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that overruns its own deadline by this much has been stalled.
 const STALL_MIN: Duration = Duration::from_millis(500);
 
-/// An attempt other than the first.
+/// An attempt that may not be the first.
 pub(super) struct Retry {
     attempt: CallAttempt,
     hash_keys: Vec<HashKey>,
@@ -29,7 +29,7 @@ pub(super) struct Retry {
 impl Retry {
     pub(super) fn of(call: &Call, records: &[Record]) -> Option<Retry> {
         let attempt = call.invocation?.attempt;
-        (attempt.number > 1).then(|| Retry { attempt, hash_keys: records.iter().map(Record::hash_key).collect() })
+        attempt.may_be_retry().then(|| Retry { attempt, hash_keys: records.iter().map(Record::hash_key).collect() })
     }
 
     /// Gives their positions to the throttled records that an earlier attempt has stored. Returns how many of them are
