@@ -124,10 +124,13 @@ struct OpenFile {
     parts: std::vec::IntoIter<Part>,
     /// Set until the first bytes were checked for a format that cannot be split in this way.
     unchecked: Option<(Split, SavedAs)>,
+    /// Whether the user has chosen how to split it.
+    is_chosen: bool,
 }
 
 impl OpenFile {
     async fn new(path: &Path, saved_as: SavedAs, mut split: Option<Split>) -> anyhow::Result<OpenFile> {
+        let is_chosen = split.is_some();
         let mut unchecked = Some((split.unwrap_or(Split::Lines), saved_as));
         let (name, bytes): (_, Box<dyn AsyncRead + Send + Unpin>) = if path == Path::new(STDIN) {
             if std::io::stdin().is_terminal() {
@@ -147,13 +150,16 @@ impl OpenFile {
                     let otherwise = "@FILE writes it as one record, and --split lines splits its bytes at each LF";
                     return Err(Failure::usage(format!("`{shown}` {why}. {otherwise}")).into());
                 }
+                if let Some(why) = split::doubt(&head, is_whole, saved_as).filter(|_| detected == Split::Lines) {
+                    tell(&format!("warning: `{shown}` {why}"));
+                }
                 split = Some(detected);
                 unchecked = None;
             }
             (Some(shown.to_string().into()), Box::new(std::io::Cursor::new(head).chain(file)))
         };
         let splitter = Some(Splitter::new(split.unwrap_or(Split::Lines), saved_as, LINE_BYTES_MAX));
-        Ok(OpenFile { name, bytes, splitter, parts: Vec::new().into_iter(), unchecked })
+        Ok(OpenFile { name, bytes, splitter, parts: Vec::new().into_iter(), unchecked, is_chosen })
     }
 
     async fn next(&mut self) -> anyhow::Result<Option<Found>> {
@@ -167,10 +173,12 @@ impl OpenFile {
             let name = || self.name.as_ref().map_or_else(|| "standard input".to_owned(), |name| format!("`{name}`"));
             let length = self.bytes.read(&mut chunk).await.with_context(|| format!("cannot read {}", name()))?;
             // Scripts may rely on such input being accepted, so this is only a warning.
-            if let Some((split, saved_as)) = self.unchecked.take()
-                && let Some(why) = split::obstacle(&chunk[..length], split, saved_as)
-            {
-                tell(&format!("warning: {} {why}. Its bytes are written as they are", name()));
+            if let Some((split, saved_as)) = self.unchecked.take() {
+                if let Some(why) = split::obstacle(&chunk[..length], split, saved_as) {
+                    tell(&format!("warning: {} {why}. Its bytes are written as they are", name()));
+                } else if let Some(why) = split::doubt(&chunk[..length], false, saved_as).filter(|_| !self.is_chosen) {
+                    tell(&format!("warning: {} {why}", name()));
+                }
             }
             self.parts = splitter.feed(&chunk[..length]).map_err(|error| undivided(&name(), error))?.into_iter();
             if length == 0 {

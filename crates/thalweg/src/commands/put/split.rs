@@ -12,7 +12,7 @@ mod split_test;
 use clap::ValueEnum;
 use thalweg_input::lines::{LineError, Lines, LinesError, SavedAs, Transcoder};
 
-pub(super) use detect::{detect, obstacle};
+pub(super) use detect::{detect, doubt, obstacle};
 
 /// How the input is split into records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -67,12 +67,40 @@ pub(crate) fn detect(path: &Path, head: &[u8], is_whole: bool, saved_as: SavedAs
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
     match extension.as_str() {
         _ if decoded.is_err() || saved_as == SavedAs::Bytes => Split::Lines,
+        "jsonl" | "ndjson" if starts_with_long_value(text.trim_ascii(), is_whole) => Split::Json,
         "jsonl" | "ndjson" => Split::Lines,
         "csv" => Split::Csv,
         _ if is_json_document(text.trim_ascii(), is_whole, extension.ends_with("json")) => Split::Json,
         "tsv" | "txt" | "" if !is_rectangular(&text, is_whole) && has_quoted_line_break(&text, is_whole) => Split::Csv,
         _ => Split::Lines,
     }
+}
+
+/// Why the lines of an input that begins with `head` may not be the records that its user expects, with the remedy.
+pub(crate) fn doubt(head: &[u8], is_whole: bool, saved_as: SavedAs) -> Option<&'static str> {
+    let mut text = Vec::new();
+    Transcoder::new(saved_as).feed(head, is_whole, &mut |piece| text.extend(piece.unwrap_or_default())).ok()?;
+    let text = text.trim_ascii();
+    let has_objects = text.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{"));
+    if saved_as == SavedAs::Bytes {
+        None
+    } else if starts_with_long_value(text, is_whole) {
+        Some("is JSON that spans lines, but each line is written as a record: use --split json for its values")
+    } else if is_whole && has_objects && serde_json::from_slice::<IgnoredAny>(text).is_ok() {
+        Some("is a single JSON array, which is written as one record: use --split json for its elements")
+    } else {
+        None
+    }
+}
+
+/// Whether the text starts with an array or object that spans lines, and is valid as far as it is known.
+fn starts_with_long_value(text: &[u8], is_whole: bool) -> bool {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    matches!(text.first(), Some(b'[' | b'{'))
+        && match values.next() {
+            Some(Err(error)) => error.is_eof() && !is_whole && text.contains(&b'\n'),
+            _ => text[..values.byte_offset()].contains(&b'\n'),
+        }
 }
 
 /// Whether the text is a single array, or starts with an array or object that spans lines.

@@ -59,8 +59,20 @@ fn damaged_or_oversized_elements_are_reported() {
 }
 
 #[test]
+fn a_json_lines_file_that_holds_one_document_is_not_cut_silently() {
+    assert_eq!(records("a.jsonl", "[\n  {\"a\": 1},\n  {\"a\": 2}\n]\n"), ["2 {\"a\":1}", "3 {\"a\":2}"]);
+    assert_eq!(records("a.ndjson", "{\n  \"a\": 1\n}\n"), ["1 {\"a\":1}"]);
+    let is_doubtful = |text: &str, is_whole| doubt(text.as_bytes(), is_whole, SavedAs::Marked).is_some();
+    assert!(is_doubtful("[{\"a\": 1}, {\"a\": 2}]\n", true) && is_doubtful("[\n  {\"a\": 1},\n", false));
+    for lines in ["[{\"a\": 1}]\n[{\"a\": 2}]\n", "{\"a\": 1}\n{\"a\"", "[INFO] up\n[INFO] down\n", "1\n2\n", ""] {
+        assert!(!is_doubtful(lines, true) && !is_doubtful(lines, false), "{lines}");
+    }
+}
+
+#[test]
 fn json_lines_and_logs_stay_lines() {
     for (name, file) in [
+        ("a.jsonl", "{\"a\":\n{\"a\": 1}\n"),
         ("a.json", "[1, 2]\n[3]\n"),
         ("a.jsonl", "[1, 2]\n"),
         ("a.json", "{\"a\": 1}\n"),
