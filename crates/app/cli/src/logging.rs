@@ -91,6 +91,8 @@ const HAND_OVER: &str = "openraft::raft::raft_inner";
 const INTERFACE: &str = "openraft::raft";
 /// Log target of the task that sends a leader's heartbeats to one follower.
 const HEARTBEATS: &str = "openraft::core::heartbeat::worker";
+/// Log target of the task that applies committed entries.
+const APPLYING: &str = "openraft::core::sm::worker";
 
 /// The log target and a part of each message that an orderly shutdown causes.
 const SHUTDOWN_MESSAGES: &[(&str, &str)] = &[
@@ -102,6 +104,8 @@ const SHUTDOWN_MESSAGES: &[(&str, &str)] = &[
     (INTERFACE, "with_raft_state: to-Raft tx send error"),
     // A follower answered a heartbeat during the shutdown.
     (HEARTBEATS, " to RaftCore; when:"),
+    // Entries were still waiting to be applied.
+    (APPLYING, "the group was closed"),
 ];
 
 impl<S: Subscriber> Filter<S> for SkipOrderlyShutdown {
@@ -123,8 +127,8 @@ struct Message(String);
 
 impl Visit for Message {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "message" {
-            self.0 = format!("{value:?}");
+        if matches!(field.name(), "message" | "error") {
+            self.0 += &format!("{value:?}");
         }
     }
 }
@@ -181,11 +185,14 @@ mod tests {
             tracing::error!(target: INTERFACE, "openraft::raft::Raft<_, _>::with_raft_state: to-Raft tx send error");
             tracing::error!(target: HEARTBEATS, "HeartbeatWorker(id=1, target=2) failed to send x to RaftCore; when:(y)");
             tracing::error!(target: "thalweg_raft", "{message}: error: {closed}");
+            tracing::error!(target: APPLYING, error = %"when Apply: the group was closed", "state machine worker failed");
+            tracing::error!(target: APPLYING, error = %"when Apply: unreadable", "state machine worker failed");
             tracing::debug!("not asked for");
         });
         let told = String::from_utf8(written.0.lock().unwrap().clone()).unwrap();
         let lines: Vec<&str> = told.lines().collect();
-        assert_eq!(lines.len(), 2, "{told}");
+        assert_eq!(lines.len(), 3, "{told}");
+        assert!(lines[2].contains("unreadable"), "{told}");
         assert!(lines[0].contains("broken disk") && lines[1].contains("thalweg_raft"), "{told}");
     }
 }

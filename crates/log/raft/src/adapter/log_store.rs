@@ -183,7 +183,10 @@ impl LogStore {
             let page = futures::stream::iter(page.into_iter().map(Ok::<_, io::Error>));
             Ok::<_, io::Error>(Some((page, next)))
         });
-        Box::pin(pages.try_flatten())
+        // openraft keeps applying after its shutdown, when the log may already be deleted. The node's log filter knows this text.
+        let unless_closed =
+            move |error| if self.repairer.is_closed() { io::Error::other("the group was closed") } else { error };
+        Box::pin(pages.try_flatten().map_err(unless_closed))
     }
 
     fn keeps_terms_in_order(&self, appended: &[LogEntry]) -> bool {
