@@ -22,6 +22,8 @@ const REMEMBERED_TENANTS_MAX: usize = 32;
 const CROWDING_INTERVAL: Duration = Duration::from_millis(100);
 /// A wait of this length is harmful if it is abandoned, or if its tenant held less than its fair share.
 const HARMFUL_WAIT: Duration = Duration::from_secs(2);
+/// Shorter waits are normal in a small share, because a read reserves memory for its largest possible result.
+const NOTICEABLE_WAIT: Duration = Duration::from_secs(1);
 
 /// A part of the memory, or a tenant's view of it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -45,11 +47,13 @@ pub(crate) trait UseObserver: Send + Sync {
 #[derive(Debug, Default)]
 struct State {
     ledger: Ledger,
-    waiters: BTreeMap<u64, oneshot::Sender<Held>>,
+    /// By ticket, with the time at which the wait began.
+    waiters: BTreeMap<u64, (oneshot::Sender<Held>, Instant)>,
     held_back: BTreeMap<Arc<str>, HeldBack>,
     /// When each wait of a tenant with less than its fair share began, by ticket.
     victims: BTreeMap<u64, Instant>,
     harmed_at: Option<Instant>,
+    delayed_at: Option<Instant>,
 }
 
 /// How often the reservations of a tenant had to wait or were refused.
@@ -101,6 +105,9 @@ impl Drop for Waiter<'_> {
             if (is_abandoned || is_victim) && self.since.elapsed() >= HARMFUL_WAIT {
                 state.harmed_at = Some(Instant::now());
             }
+            if self.since.elapsed() >= NOTICEABLE_WAIT {
+                state.delayed_at = Some(Instant::now());
+            }
             state.ledger.dequeue(&share.tenant, self.ticket);
             state.ledger.subtract(&share.tenant, self.granted.try_recv().unwrap_or_default());
         });
@@ -110,7 +117,7 @@ impl Drop for Waiter<'_> {
 impl State {
     fn grant(&mut self) {
         while let Some((ticket, granted)) = self.ledger.admit_waiting() {
-            let _ = self.waiters.remove(&ticket).expect("every queued claim has a waiter").send(granted);
+            let _ = self.waiters.remove(&ticket).expect("every queued claim has a waiter").0.send(granted);
         }
     }
 
@@ -216,6 +223,13 @@ impl Share {
         let state = self.inner.state.lock();
         let is_harming = state.victims.values().any(|since| since.elapsed() >= HARMFUL_WAIT);
         if is_harming { Some(Instant::now()) } else { state.harmed_at }
+    }
+
+    /// When a request last waited for long enough that its client could notice.
+    pub fn delayed_at(&self) -> Option<Instant> {
+        let state = self.inner.state.lock();
+        let is_delaying = state.waiters.values().any(|(_, since)| since.elapsed() >= NOTICEABLE_WAIT);
+        if is_delaying { Some(Instant::now()) } else { state.delayed_at }
     }
 
     /// The tenants that hold bytes, wait, or were held back, by name.
@@ -348,7 +362,7 @@ impl Reservation {
         let ticket = self.share.change(|state| {
             let ticket = *self.ticket.get_or_insert_with(|| state.ledger.next_ticket());
             state.ledger.enqueue(&self.share.tenant, ticket, claim);
-            state.waiters.insert(ticket, grant);
+            state.waiters.insert(ticket, (grant, since));
             if self.share.tenant.is_some() && !state.ledger.has_fair_share(&self.share.tenant) {
                 state.victims.insert(ticket, since);
             }

@@ -1,8 +1,8 @@
 //! Reports that a node is too small for what is asked of it: too many replicas, or a tenant that fills a shared pool.
 //!
-//! Holds: a tenant is named only while it holds its fair share or more, so its victims are not. A short burst is not
-//! reported, and a full pool that harms no request is only a warning. The texts name no stream, because every access
-//! key may read the problems of the cluster.
+//! Holds: a tenant is named only while it holds its fair share or more, so its victims are not. Short bursts and short
+//! waits are not reported, and a full pool that harms no request is only a warning. The texts name no stream, because
+//! every access key may read the problems of the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLES_MIN: u32 = 3;
 /// A tenant is forgotten after this time without such a sample.
 const QUIET: Duration = Duration::from_secs(10);
-/// A problem becomes a warning after this time without harm.
+/// A problem becomes a warning after this time without harm, and ends after this time without a noticeable wait.
 const HARMLESS: Duration = Duration::from_secs(20);
 /// Most tenants that one node reports.
 const REPORTED_MAX: usize = 5;
@@ -76,18 +76,20 @@ impl Crowding {
     fn sample(&mut self, memory: &Budget, now: Instant) -> Vec<TenantProblem> {
         self.0.retain(|_, (_, last)| now - *last < QUIET);
         let mut harmful = Vec::new();
+        let mut delaying = Vec::new();
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < HARMLESS);
         // The tenants of that share are streams.
         for (pool, share) in memory.pools().into_iter().filter(|(pool, _)| *pool != Purpose::Appends.name()) {
-            if share.harmed_at().is_some_and(|at| now.saturating_duration_since(at) < HARMLESS) {
-                harmful.push(pool);
-            }
+            harmful.extend(is_recent(share.harmed_at()).then_some(pool));
+            delaying.extend(is_recent(share.delayed_at()).then_some(pool));
             for held in share.tenants().into_iter().filter(|of| is_held_back(of, share.limit_bytes(), now)) {
                 let (samples, last) = self.0.entry((held.tenant, pool)).or_insert((0, now));
                 *samples = samples.saturating_add(1);
                 *last = now;
             }
         }
-        let lasting = self.0.iter().filter(|(_, (samples, _))| *samples >= SAMPLES_MIN);
+        let is_noticed = |pool| harmful.contains(pool) || delaying.contains(pool);
+        let lasting = self.0.iter().filter(|((_, pool), (samples, _))| *samples >= SAMPLES_MIN && is_noticed(pool));
         let mut all =
             Vec::from_iter(lasting.map(|((tenant, pool), _)| pool_problem(tenant, pool, !harmful.contains(pool))));
         all.sort_by_key(|problem| problem.is_warning);
@@ -142,6 +144,22 @@ mod tests {
                 tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
             assert_eq!(crowding.sample(&memory, Instant::now()), [pool_problem("team-a", "slots", is_warning)]);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_that_take_turns_in_a_small_pool_are_no_problem() {
+        let memory = Budget::default();
+        let pool = memory.pool("answers", 80).for_tenant("team-a");
+        let read = async || {
+            let _page = pool.reserve(80).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        };
+        let mut crowding = Crowding::default();
+        for _ in 0..10 {
+            tokio::join!(read(), read(), read());
+            assert_eq!(crowding.sample(&memory, Instant::now()), []);
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
     }
 
