@@ -32,7 +32,7 @@ use tokio::time::{Instant, timeout};
 use crate::failure::{Code, Failure, Result};
 use crate::login::Login;
 use crate::produce::Producers;
-use crate::read::{AnswerMemory, Fetcher, codecs_of};
+use crate::read::{AnswerMemory, Fetcher, Software};
 use crate::tenant::{Shares, unless_stalled};
 use crate::wire::parts::Parts;
 use crate::wire::{Api, Request, text};
@@ -347,7 +347,7 @@ impl Session {
             }
             ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
             _ => {
-                self.fetcher.codecs = codecs_of(&request.client_software().unwrap_or_default());
+                self.fetcher.software = Software::named(&request.client_software().unwrap_or_default());
                 crate::metadata::api_versions(&request)
             }
         };

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
 pub use fetch::FetchCompression;
-pub(crate) use fetch::{AnswerMemory, FetchMemory, Fetcher, codecs_of};
+pub(crate) use fetch::{AnswerMemory, FetchMemory, Fetcher, Software};
 
 /// How long a call tries to reach the leader of a shard. An election takes less.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);

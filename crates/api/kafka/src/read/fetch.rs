@@ -34,12 +34,11 @@ use super::Topic;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
 use crate::metadata::broker_id;
-use crate::wire::codecs::Codec;
 use bookmarks::{Bookmark, Cursor};
 use call::Source;
-use compression::Compressor;
 pub use compression::FetchCompression;
-pub(crate) use compression::codecs_of;
+pub(crate) use compression::Software;
+use compression::{Compressor, Stored};
 pub(crate) use memory::{AnswerMemory, FetchMemory};
 use quota::ReadQuotas;
 use rack::Rack;
@@ -93,7 +92,7 @@ impl Session {
             }
         }
         // Traffic within a zone is fast and free, so it is compressed only if the operator has chosen a codec.
-        let codecs = if rack.is_local() { &[] } else { self.fetcher.codecs };
+        let software = if rack.is_local() { Software::Unknown } else { self.fetcher.software };
         let reader = Arc::new(Reader { front: self.front.clone(), rack, expects_newest: wait.is_zero() });
         let source: Source = Arc::new(move |question| shard::ask(reader.clone(), question).boxed());
         let max_bytes = (request.max_bytes.max(1) as usize).min(ANSWER_BYTES_MAX);
@@ -106,7 +105,7 @@ impl Session {
         };
         self.held.answer = Some(self.fetcher.fetch(&source, &self.shares.fetches, &mut wanted, limits).await);
         self.pause = quotas.settle(&self.meter, &mut wanted, &mut self.fetcher.bookmarks);
-        self.compress(codecs, &plans, &mut wanted).await;
+        self.compress(software, &plans, &mut wanted).await;
         let sent_bytes = wanted.iter().map(|one| one.records().len()).sum();
         self.front.parts.node.cross_zone.count_client(&request.rack_id, 0, sent_bytes);
 
@@ -140,12 +139,13 @@ impl Session {
         self.fetcher.redirects.attempt(cursor.key, cursor.offset, Instant::now()).then_some(node)
     }
 
-    async fn compress(&self, codecs: &[Codec], plans: &[Result<Plan>], wanted: &mut [Wanted]) {
+    async fn compress(&self, software: Software, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
         let mut compressor = Compressor::default();
         for plan in plans {
             let Ok(Plan::Read(topic, at)) = plan else { continue };
             let of_topic = topic.stream.settings.kafka.values.get("compression.type").map(String::as_str);
-            let codec = self.front.parts.fetch_compression.codec(codecs, self.version, of_topic);
+            let stored = Stored { of_topic, is_compressed: wanted[*at].cursor.from.has_compressed };
+            let codec = self.front.parts.fetch_compression.codec(software, self.version, stored);
             if let (Some(codec), Ok(records)) = (codec, &mut wanted[*at].outcome) {
                 compressor.compress(records, codec).await;
             }

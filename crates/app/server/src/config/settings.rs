@@ -220,8 +220,9 @@ settings! {
     /// The default number of partitions for topics that Kafka clients create. It applies to automatically created
     /// topics, and to requests that do not specify a partition count. Use the same value on all nodes.
     kafka_default_partitions: usize = TopicDefaults::default().default_partitions.0 as usize, bound = "1 to 10000";
-    /// How the node compresses the records that Kafka consumers fetch. `auto` compresses only for clients that are
-    /// known to have a codec. A named codec applies to all clients, and those that lack it fail.
+    /// How the node compresses the records that Kafka consumers fetch. `auto` compresses only if the producer or the topic
+    /// asked for it, and only with a codec that every build of the client has. `always` compresses all records, and sends
+    /// LZ4 to Java. A named codec applies to all clients, and those that lack it fail.
     kafka_fetch_compression: FetchCompression = FetchCompression::Auto;
     /// Web origins whose pages can call the Kinesis API without an access key, such as `https://app.example`, or `*`
     /// for all origins. This setting applies when the browser runs on the same machine as the node. Pages served from

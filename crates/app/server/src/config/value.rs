@@ -183,7 +183,7 @@ impl SettingValue for ConsoleMode {
 }
 
 impl SettingValue for FetchCompression {
-    const PLACEHOLDER: &'static str = "auto|none|gzip|lz4|zstd";
+    const PLACEHOLDER: &'static str = "auto|always|none|gzip|lz4|zstd";
 
     fn written(&self) -> Option<String> {
         word(self)

@@ -145,7 +145,7 @@ async fn read_view(
     metrics.read_bytes.add(batches.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum());
     view.cache_trimmed_offsets().await;
     let partitions = wanted.iter().zip(places).map(|(read, &place)| {
-        let Progress { offset, is_expired, .. } = progress[place];
+        let Progress { offset, is_expired, has_compressed, .. } = progress[place];
         let removed_until = replica.removed_until(read.partition as Partition);
         PartitionProgress {
             offset,
@@ -154,6 +154,7 @@ async fn read_view(
             is_expired: is_expired || is_in_parents(read),
             removed_until,
             in_parents_until: in_parents_until(&view, read),
+            has_compressed,
         }
     });
     let (arrived_ms, batches) = batches.into_iter().map(|entry| (entry.facts.arrived.0, entry.batch)).unzip();

@@ -128,6 +128,8 @@ impl BaseView<'_> {
                 Err(ReadError::Key { .. }) if !copies.is_empty() => break,
                 batch => batch?,
             };
+            // A base does not record whether the producers compressed its records.
+            wanting.values_mut().for_each(|progress| progress.has_compressed = true);
             let copy = self.select(number, &batch, &mut wanting, bytes_left)?;
             wanting.retain(|_, progress| progress.wants_base());
             needs_search = copy.is_none();

@@ -5,7 +5,7 @@
 //! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired or was
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
-use thalweg_types::compression::uncompressed_len;
+use thalweg_types::compression::{is_compressed, uncompressed_len};
 use thalweg_types::{Partition, Run, is_base, is_encrypted};
 
 use super::ends::End;
@@ -28,6 +28,8 @@ pub(crate) struct Progress {
     /// How many more bytes it takes. The last run may exceed them.
     pub(crate) bytes_left: usize,
     pub(crate) is_expired: bool,
+    /// Whether it has taken records of a compressed batch.
+    pub(crate) has_compressed: bool,
     /// Whether its next record is in the base. It has no `index` then.
     pub(super) is_in_base: bool,
     /// If this is the index of a batch of the current base, no earlier batch of that base has a record from `offset` on.
@@ -288,6 +290,7 @@ impl Read<'_> {
                 undo.push((place, *progress));
             }
             if progress.take(run, offer, index, record_bytes * run.records as usize) {
+                progress.has_compressed |= is_compressed(&entry.batch);
                 taken.push(run.partition);
             } else {
                 has_others |= run.records > 0;

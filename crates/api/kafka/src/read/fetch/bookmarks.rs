@@ -35,6 +35,8 @@ pub(super) struct Bookmark {
     /// The highest end and start that any shard has reported for the partition.
     pub(super) end: u64,
     pub(super) removed_until: u64,
+    /// Whether the last read returned records that are stored compressed.
+    pub(super) has_compressed: bool,
     /// Whether the last read was slow.
     pub(super) is_slow: bool,
     /// The number of the last fetch that had records or an error for the partition, or found its end.
@@ -43,12 +45,23 @@ pub(super) struct Bookmark {
 
 impl Bookmark {
     pub(super) fn new(route: PartitionRoute, offset: u64) -> Bookmark {
-        Bookmark { route, offset, index: 0, is_at_end: false, end: 0, removed_until: 0, is_slow: false, served_in: 0 }
+        Bookmark {
+            route,
+            offset,
+            index: 0,
+            is_at_end: false,
+            end: 0,
+            removed_until: 0,
+            has_compressed: false,
+            is_slow: false,
+            served_in: 0,
+        }
     }
 
     /// Where the partition continues after a read of its shard.
     pub(super) fn after(self, chain: &PartitionChain, is_sealed: bool, progress: PartitionProgress) -> Bookmark {
-        let seen = Bookmark { offset: progress.offset, ..self.with_bounds(progress) };
+        let seen =
+            Bookmark { offset: progress.offset, has_compressed: progress.has_compressed, ..self.with_bounds(progress) };
         match chain.after(self.route.shard, is_sealed, &progress) {
             Some(child) => seen.moved_to(child),
             None => Bookmark {

@@ -2,7 +2,7 @@
 //!
 //! The protocol does not negotiate codecs, but a client names its software in ApiVersions.
 //!
-//! Holds: unless the operator chooses a codec, a client receives only one that every build of its software includes.
+//! Holds: unless a setting chooses a codec, a client receives only one that every build of its software includes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,9 +17,12 @@ const ZSTD_VERSION_MIN: i16 = 10;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FetchCompression {
-    /// Only for clients that are known to have a codec, and are not in the node's zone.
+    /// Only if the producer or the topic asked for it, and for clients that are known to have a codec and are not in the
+    /// node's zone.
     #[default]
     Auto,
+    /// For those clients, however the records were written. Java receives LZ4.
+    Always,
     /// For no client.
     None,
     /// With gzip for all clients.
@@ -30,34 +33,69 @@ pub enum FetchCompression {
     Zstd,
 }
 
-/// The codecs of a client's software, beginning with the preferred one.
-pub(crate) fn codecs_of(software: &str) -> &'static [Codec] {
-    match software {
-        "kgo" | "sarama" => &[Codec::Zstd, Codec::Lz4],
-        // Confluent's clients can be linked with any build of librdkafka, in which only LZ4 is not optional.
-        "librdkafka"
-        | "confluent-kafka-python"
-        | "confluent-kafka-go"
-        | "confluent-kafka-dotnet"
-        | "confluent-kafka-javascript" => &[Codec::Lz4],
-        // Its Zstandard fails without a writable directory for a native library. Its LZ4 then falls back to Java code.
-        "apache-kafka-java" => &[Codec::Lz4],
-        "kafka-python" => &[Codec::Gzip],
-        _ => &[],
+/// The software of a client, as far as it determines the codecs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Software {
+    #[default]
+    Unknown,
+    Go,
+    Librdkafka,
+    Java,
+    KafkaPython,
+}
+
+impl Software {
+    pub(crate) fn named(name: &str) -> Software {
+        match name {
+            "kgo" | "sarama" => Software::Go,
+            "librdkafka"
+            | "confluent-kafka-python"
+            | "confluent-kafka-go"
+            | "confluent-kafka-dotnet"
+            | "confluent-kafka-javascript" => Software::Librdkafka,
+            "apache-kafka-java" => Software::Java,
+            "kafka-python" => Software::KafkaPython,
+            _ => Software::Unknown,
+        }
+    }
+
+    /// The codecs that every build has, beginning with the preferred one.
+    fn codecs(self) -> &'static [Codec] {
+        match self {
+            Software::Go => &[Codec::Zstd, Codec::Lz4],
+            // Confluent's clients can be linked with any build of librdkafka, in which only LZ4 is not optional.
+            Software::Librdkafka => &[Codec::Lz4],
+            // Their other codecs are separate libraries, which many projects exclude.
+            Software::Java | Software::KafkaPython => &[Codec::Gzip],
+            Software::Unknown => &[],
+        }
     }
 }
 
+/// How the records of a partition are stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stored<'t> {
+    /// The topic's `compression.type`.
+    pub(super) of_topic: Option<&'t str>,
+    /// Whether their producer has compressed some of them.
+    pub(super) is_compressed: bool,
+}
+
 impl FetchCompression {
-    /// The codec for a client with the `known` codecs and this version of Fetch, given the topic's `compression.type`.
-    pub(super) fn codec(self, known: &[Codec], version: i16, of_topic: Option<&str>) -> Option<Codec> {
-        let chosen = match (self, of_topic) {
+    /// The codec for a client with this version of Fetch.
+    pub(super) fn codec(self, software: Software, version: i16, stored: Stored<'_>) -> Option<Codec> {
+        let topic_asks = stored.of_topic.is_some_and(|codec| codec != "producer");
+        let chosen = match (self, stored.of_topic) {
             (Self::None, _) | (_, Some("uncompressed")) => return None,
+            (Self::Auto, _) if !stored.is_compressed && !topic_asks => return None,
             (Self::Gzip, _) => Some(Codec::Gzip),
             (Self::Lz4, _) => Some(Codec::Lz4),
             (Self::Zstd, _) => Some(Codec::Zstd),
+            (Self::Always, _) | (Self::Auto, Some("lz4")) => (software == Software::Java).then_some(Codec::Lz4),
             (Self::Auto, _) => None,
         };
-        chosen.iter().chain(known).copied().find(|codec| *codec != Codec::Zstd || version >= ZSTD_VERSION_MIN)
+        let mut codecs = chosen.iter().chain(software.codecs()).copied();
+        codecs.find(|codec| *codec != Codec::Zstd || version >= ZSTD_VERSION_MIN)
     }
 }
 
@@ -101,16 +139,33 @@ mod tests {
     use crate::wire::batch::{Batch, BatchWriter, KafkaRecord};
 
     #[test]
-    fn only_the_operator_can_choose_a_codec_that_a_client_may_lack() {
-        let auto = |software, version, of_topic| FetchCompression::Auto.codec(codecs_of(software), version, of_topic);
-        assert_eq!(auto("", 11, Some("lz4")), None);
-        for software in ["librdkafka", "confluent-kafka-python", "confluent-kafka-go", "apache-kafka-java"] {
-            assert_eq!([None, Some("zstd")].map(|of_topic| auto(software, 11, of_topic)), [Some(Codec::Lz4); 2]);
+    fn only_a_setting_can_choose_a_codec_that_a_client_may_lack() {
+        use {Codec::*, FetchCompression as Setting};
+        let plain = Stored { of_topic: None, is_compressed: false };
+        let compressed = Stored { is_compressed: true, ..plain };
+        let of_topic = |codec| Stored { of_topic: Some(codec), ..plain };
+        for (setting, software, version, stored, codec) in [
+            (Setting::Auto, "apache-kafka-java", 11, plain, None),
+            (Setting::Auto, "apache-kafka-java", 11, of_topic("producer"), None),
+            (Setting::Auto, "apache-kafka-java", 11, compressed, Some(Gzip)),
+            (Setting::Auto, "apache-kafka-java", 11, of_topic("zstd"), Some(Gzip)),
+            (Setting::Auto, "apache-kafka-java", 11, of_topic("lz4"), Some(Lz4)),
+            (Setting::Always, "apache-kafka-java", 11, plain, Some(Lz4)),
+            (Setting::Auto, "confluent-kafka-python", 11, plain, None),
+            (Setting::Auto, "confluent-kafka-python", 11, compressed, Some(Lz4)),
+            (Setting::Always, "kafka-python", 11, plain, Some(Gzip)),
+            (Setting::Auto, "sarama", 9, compressed, Some(Lz4)),
+            (Setting::Auto, "sarama", 10, compressed, Some(Zstd)),
+            (Setting::Always, "sarama", 11, of_topic("uncompressed"), None),
+            (Setting::Auto, "", 11, of_topic("lz4"), None),
+            (Setting::Always, "", 11, compressed, None),
+            (Setting::Zstd, "", 9, plain, None),
+            (Setting::Zstd, "", 10, plain, Some(Zstd)),
+            (Setting::None, "kgo", 11, of_topic("lz4"), None),
+        ] {
+            let chosen = setting.codec(Software::named(software), version, stored);
+            assert_eq!(chosen, codec, "{setting:?} {software} {version} {stored:?}");
         }
-        assert_eq!([9, 10].map(|version| auto("sarama", version, None)), [Some(Codec::Lz4), Some(Codec::Zstd)]);
-        assert_eq!(auto("sarama", 11, Some("uncompressed")), None);
-        assert_eq!([9, 10].map(|version| FetchCompression::Zstd.codec(&[], version, None)), [None, Some(Codec::Zstd)]);
-        assert_eq!(FetchCompression::None.codec(codecs_of("kgo"), 11, Some("lz4")), None);
     }
 
     /// The records of each batch, and whether they were compressed.

@@ -18,11 +18,11 @@ use tokio::time::{Instant, timeout_at};
 use super::WAIT_MAX;
 use super::bookmarks::{BOOKMARKS_MAX, Bookmark, Bookmarks, Cursor, Key};
 use super::call::{Call, Collected, Question, SLOW_AFTER, Served, Source};
+use super::compression::Software;
 use super::memory::{ANSWER_BYTES_MIN, AnswerMemory, FetchMemory};
 use super::rack::Redirects;
 use crate::failure::Result;
 use crate::wire::batch::written_batches;
-use crate::wire::codecs::Codec;
 
 /// Shards that are read at the same time, not counting slow ones.
 const READS_MAX: usize = 8;
@@ -34,8 +34,8 @@ const GATHER: Duration = Duration::from_millis(50);
 pub(crate) struct Fetcher {
     pub(super) bookmarks: Bookmarks,
     pub(crate) redirects: Redirects,
-    /// The codecs that the client is known to have.
-    pub(crate) codecs: &'static [Codec],
+    /// What the client has named in ApiVersions.
+    pub(crate) software: Software,
     /// The call of each partition that has one, with the client's offset when it was started.
     calls: BTreeMap<Key, (u64, Arc<Call>)>,
     finished: Arc<Notify>,
@@ -118,8 +118,8 @@ impl Wanted {
         }
         if kept < records.len() {
             records.truncate(kept);
-            cursor.from =
-                Bookmark { is_at_end: false, end: read.end, removed_until: read.removed_until, ..cursor.from };
+            let Bookmark { end, removed_until, has_compressed, .. } = read;
+            cursor.from = Bookmark { is_at_end: false, end, removed_until, has_compressed, ..cursor.from };
             self.cursor = cursor;
         }
     }
