@@ -72,6 +72,24 @@ async fn a_hung_processor_is_late_and_one_that_awaits_its_next_checkpoint_is_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_application_is_active_under_any_table_name_and_is_told_if_it_lacks_metrics() {
+    let Some(mut stage) = Stage::start().await else { return };
+    stage.put(HashKey::MIN, "no-checkpoint", "last").await;
+    let server = Server { endpoint: stage.cluster.endpoints()[0].clone(), stream: stage.stream.to_string() };
+    let mut silent = KclWorkers::new("silent", &server).unwrap();
+    let worker = stage.workers.start("3.5.1", &["own-table"]).unwrap();
+    let other = silent.start("2.6.1", &["no-metrics", "polling"]).unwrap();
+    stage.workers.processed_by(&worker, 1).await.unwrap();
+    silent.processed_by(&other, 1).await.unwrap();
+
+    let late = stage.becomes(ReaderState::Late).await;
+    assert!(late.name == "silent" && late.reason().contains("`metricsLevel`"), "{late:?}");
+    let readers = stage.cluster.client().readers().health().await.unwrap().readers;
+    let states = Vec::from_iter(readers.iter().map(|health| (health.name.as_str(), health.state())));
+    assert_eq!(states, [("billing-leases", ReaderState::Active), ("silent", ReaderState::Late)], "{readers:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn kcl_3_resumes_where_it_was_moved() {
     resumes_where_it_was_moved("3.5.1", &[]).await;
 }

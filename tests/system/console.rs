@@ -223,8 +223,8 @@ async fn it_shows_a_late_kcl_application_with_its_leases() {
     let (tables, saved) = (client.tables(), json!({ "Items": [lease] }));
     eventually("the table is loaded", PATIENCE, async || tables.load("ledger", &saved, true).await.ok()).await.unwrap();
     let (application, stream) = ("ledger".to_owned(), "orders".to_owned());
-    let report =
-        KclReport { application, stream, shard: Some(0), millis_behind: Some(300_000), records: 9, failures: 2 };
+    let counts = KclReport { records: 9, failures: 2, ..KclReport::default() };
+    let report = KclReport { application, stream, shard: Some(0), millis_behind: Some(300_000), ..counts };
     client.share_kcl_reports(&node, vec![report], PATIENCE).await.unwrap();
     let browser = Browser::at(node);
     browser.sees("", "kcl?stream=orders&amp;name=ledger").await;

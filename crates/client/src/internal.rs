@@ -43,7 +43,7 @@ pub use partition_reader::{PartitionPage, PartitionReader};
 pub use read_ahead::{ReadAhead, Reread};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
-pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable};
+pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable, lease_attributes, split_key};
 pub use thalweg_proto::permit::ADMINISTER;
 pub use uncompacted::UncompactedTail;
 pub use video::index_video;

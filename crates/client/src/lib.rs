@@ -73,6 +73,7 @@ mod stats;
 pub mod tables;
 #[cfg(test)]
 mod testing;
+mod time_slice;
 mod transport;
 pub mod user_record;
 pub mod worker;

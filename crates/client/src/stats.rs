@@ -8,7 +8,8 @@ use std::time::Duration;
 pub struct Stats {
     /// The addresses of the nodes in use; empty while there is no connection. A producer uses the leaders of its shards.
     pub nodes: Vec<String>,
-    /// Why records are waiting, such as a lost connection or a shard without a quorum.
+    /// Why records are waiting, such as a lost connection or a shard without a quorum. It is also set once a
+    /// worker has stopped without being asked to.
     pub problem: Option<String>,
     /// The attempts that have failed so far.
     pub retries: u64,

@@ -51,6 +51,7 @@ pub use self::retries::{Retries, Unhandled};
 pub use self::run::{GroupRecord, RunError};
 use crate::client::Client;
 use crate::shard::read::ConsumedRecord;
+use crate::time_slice::TimeSlice;
 use crate::user_record::UserRecord;
 
 /// The longest time that a batch may wait for more records.
@@ -133,7 +134,7 @@ impl WorkerBuilder {
         }
         let (client, stream, group) = (self.client.clone(), self.stream, self.join.group.clone());
         let task = tokio::spawn(call::run(self.client, self.join, received, inbox.clone(), leases.clone()));
-        Worker { client, stream, group, inbox, answers: Some(answers), leases, task }
+        Worker { client, stream, group, inbox, answers: Some(answers), leases, task, slice: TimeSlice::begin() }
     }
 }
 
@@ -273,6 +274,7 @@ pub struct Worker {
     answers: Option<mpsc::UnboundedSender<Acknowledgement>>,
     leases: Arc<Mutex<Leases>>,
     task: JoinHandle<()>,
+    slice: TimeSlice,
 }
 
 impl Worker {
@@ -290,6 +292,7 @@ impl Worker {
     /// As [`Worker::next`], with the events of the shards. An application that collects records has to acknowledge them
     /// when their shard is revoked or has ended.
     pub async fn next_item(&mut self) -> Option<Result<WorkItem, WorkError>> {
+        self.slice.renew().await;
         let hand_out = |item: &WorkItem| match item {
             WorkItem::Batch(batch) => batch.end().is_some_and(|end| self.leases.lock().hand_out(batch.lease, end)),
             WorkItem::Shard(_) => true,
@@ -333,6 +336,9 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
+        if self.answers.is_some() && !self.inbox.is_stopping() {
+            self.inbox.note_stopped("it was dropped without leaving its group");
+        }
         self.task.abort();
     }
 }

@@ -181,11 +181,13 @@ groups:
           runbook_url: docs/operations.md#thalweggrouplosesrecords
       - alert: ThalwegGroupBehind
         # Deliveries collect records for as long as they are told.
-        # A Kafka group is active if it lags only by records from before its creation.
+        # A group is active if its workers collect batches, or if it lags only by Kafka records from before its creation.
+        # A group that is only paused has an alert of its own.
         expr: >-
           max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~"(deliver|trigger|queue):.*"}) > 600
           unless on (stream, group) label_replace(
-          thalweg_reader_state{kind="group",state="active"}, "group", "$1", "reader", "(.*)")
+          thalweg_reader_state{kind="group",state=~"active|paused"}
+          unless ignoring (state) thalweg_reader_state{kind="group",state="late"}, "group", "$1", "reader", "(.*)")
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -440,14 +440,17 @@ def test_an_alert_fires_for_its_trouble_only_and_in_time(tmp_path: Path, rules: 
     promtool("test", "rules", tmp_path / "test.yaml")
 
 
-def test_a_group_that_is_active_despite_its_lag_raises_no_alert(tmp_path: Path) -> None:
-    """A Kafka consumer that starts at the end never reads the older records of a partition."""
+@pytest.mark.parametrize(
+    ("states", "alerts"), [(["active"], {}), (["paused"], {}), (["paused", "late"], {"ThalwegGroupBehind": 1})]
+)
+def test_only_a_late_group_is_behind(tmp_path: Path, states: list[str], alerts: dict[str, int]) -> None:
+    """Workers may collect batches or pause, and a Kafka consumer may skip the older records of a partition."""
     watched = [rule for rule in plain_rules() if rule["alert"] == "ThalwegGroupBehind"]
     (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "alerts", "rules": watched}]}))
     lag = series('thalweg_consumer_group_lag_seconds stream="a",group="b"', 1)
-    state = series('thalweg_reader_state stream="a",reader="b",kind="group",state="active"', 2)
-    inputs = [{"series": lag, "values": "700x90"}, {"series": state, "values": "1x90"}]
-    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [firing(30, {})]}]
+    shown = [series(f'thalweg_reader_state stream="a",reader="b",kind="group",state="{one}"', 2) for one in states]
+    inputs = [{"series": lag, "values": "700x90"}, *({"series": one, "values": "1x90"} for one in shown)]
+    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [firing(30, alerts)]}]
     (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": tests}))
     promtool("test", "rules", tmp_path / "test.yaml")
 

@@ -1,7 +1,6 @@
 //! The agent of the Rust client. `README.md` describes the commands and events.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use serde_json::{Value, json};
 use thalweg_client::queues::QueueSettings;
 use thalweg_client::{
     CallError, Client, Control, CreateStream, GroupBatch, GroupRecord, GroupStart, LeaseId, Options, ProduceError,
-    QueueRecord, Reason, Record, RecordPlace, RecordPosition, RunError, ShardChange, ShardId, StartPosition, Stats,
-    StreamName, Unhandled, UserRecord, WorkError, WorkItem, Worker,
+    QueueRecord, Reason, Record, RecordPlace, RecordPosition, Retries, RunError, ShardChange, ShardId, StartPosition,
+    Stats, StreamName, Unhandled, UserRecord, WorkError, WorkItem, Worker,
 };
 use thalweg_types::UnixMillis;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
@@ -33,14 +32,34 @@ static CONTROLS: LazyLock<Mutex<HashMap<String, Control>>> = LazyLock::new(Mutex
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 enum Command {
-    CreateStream { stream: StreamName, shards: u32 },
-    CreateGroup { stream: StreamName, group: String },
+    CreateStream {
+        stream: StreamName,
+        shards: u32,
+    },
+    CreateGroup {
+        stream: StreamName,
+        group: String,
+    },
     Produce(Produce),
-    Put { stream: StreamName, key: String, bytes: usize },
+    Put {
+        stream: StreamName,
+        key: String,
+        bytes: usize,
+    },
     Work(Work),
-    Follow { stream: StreamName, records: usize, start_ms: u64 },
-    Pause { only: Vec<u32> },
-    Resume { only: Vec<u32> },
+    Follow {
+        stream: StreamName,
+        records: usize,
+        start_ms: u64,
+        #[serde(default)]
+        compute_ms: u64,
+    },
+    Pause {
+        only: Vec<u32>,
+    },
+    Resume {
+        only: Vec<u32>,
+    },
     Stats,
     Stop,
 }
@@ -62,6 +81,8 @@ struct Work {
     group: String,
     member: String,
     handle_ms: u64,
+    #[serde(default)]
+    compute_ms: u64,
     form: Form,
     queue: Option<Queue>,
     batch_records: Option<usize>,
@@ -135,12 +156,13 @@ fn emit_written(id: &str, n: u64, written: RecordPosition) {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    let client = Client::connect(Options { request_timeout: TIMEOUT, ..Options::from_env()? })?;
+    let client = connect()?;
     let (mut commands, mut workers) = (JoinSet::new(), HashMap::new());
     let mut input = BufReader::new(stdin()).lines();
     while let Some(line) = input.next_line().await? {
         let command: Value = serde_json::from_str(&line)?;
         let id = command["id"].as_str().unwrap_or_default().to_owned();
+        let connect_ms = command["timeout_ms"].as_u64().filter(|_| command["do"] != "produce");
         let command: Command = serde_json::from_value(command)?;
         if matches!(command, Command::Stop) {
             workers.remove(&id);
@@ -151,11 +173,14 @@ async fn main() -> anyhow::Result<()> {
         if matches!(command, Command::Work(_)) {
             workers.insert(id.clone(), running);
         }
-        let client = client.clone();
+        let client = client.with_request_timeout(connect_ms.map_or(TIMEOUT, Duration::from_millis));
+        if matches!(&command, Command::Work(work) if work.compute_ms > 0) {
+            commands.spawn_blocking(move || perform_on_one_thread(&id, command, stop));
+            continue;
+        }
         commands.spawn(async move {
-            match perform(&client, &id, command, stop).await {
-                Ok(()) => {}
-                Err(failure) => emit_failure("error", &id, 0, failure),
+            if let Err(failure) = perform(&client, &id, command, stop).await {
+                emit_failure("error", &id, 0, failure);
             }
         });
     }
@@ -164,6 +189,29 @@ async fn main() -> anyhow::Result<()> {
         ended?;
     }
     Ok(())
+}
+
+/// A handler that computes then shares its thread with the connections of its client.
+fn perform_on_one_thread(id: &str, command: Command, stop: watch::Receiver<()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
+    runtime.block_on(async {
+        let client = connect().expect("the first client had the same options");
+        if let Err(failure) = perform(&client, id, command, stop).await {
+            emit_failure("error", id, 0, failure);
+        }
+    });
+}
+
+fn connect() -> anyhow::Result<Client> {
+    Ok(Client::connect(Options { request_timeout: TIMEOUT, ..Options::from_env()? })?)
+}
+
+/// Keeps the thread busy.
+fn compute(time: Duration) {
+    let began = tokio::time::Instant::now();
+    while began.elapsed() < time {
+        std::hint::spin_loop();
+    }
 }
 
 async fn perform(client: &Client, id: &str, command: Command, stop: watch::Receiver<()>) -> Result<(), Failure> {
@@ -183,8 +231,8 @@ async fn perform(client: &Client, id: &str, command: Command, stop: watch::Recei
             return Ok(());
         }
         Command::Work(what) => work(client, id, what, stop).await?,
-        Command::Follow { stream, records, start_ms } => {
-            follow(client, id, &stream, records, UnixMillis(start_ms)).await
+        Command::Follow { stream, records, start_ms, compute_ms } => {
+            follow(client, id, &stream, records, UnixMillis(start_ms), Duration::from_millis(compute_ms)).await
         }
         Command::Pause { only } => CONTROLS.lock()[id].pause(only.first().copied().map(ShardId)),
         Command::Resume { only } => CONTROLS.lock()[id].resume(only.first().copied().map(ShardId)),
@@ -217,7 +265,7 @@ fn emit_stats(id: &str) {
     emit("stats", id, fields);
 }
 
-async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usize, start: UnixMillis) {
+async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usize, start: UnixMillis, busy: Duration) {
     let client = client.with_own_read_trouble();
     let mut consumer =
         client.consumer(stream).from(StartPosition::At(start)).exact_start().start().await.expect("reading begins");
@@ -232,6 +280,7 @@ async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usi
     {
         for record in batch.expect("the stream can be read").records.into_iter().take(records) {
             emit("read", id, json!({"data": String::from_utf8_lossy(&record.data).trim_end()}));
+            compute(busy);
             records -= 1;
         }
     }
@@ -269,7 +318,11 @@ async fn produce(client: &Client, id: &str, what: Produce) -> Result<(), Failure
 
 /// Handles records in order until `running` is closed.
 async fn work(client: &Client, id: &str, what: Work, running: watch::Receiver<()>) -> Result<(), Failure> {
-    let handling = Handling { id: id.to_owned(), time: Duration::from_millis(what.handle_ms) };
+    let handling = Handling {
+        id: id.to_owned(),
+        time: Duration::from_millis(what.handle_ms),
+        busy: Duration::from_millis(what.compute_ms),
+    };
     if let Some(queue) = what.queue {
         return handle_queue(client, &what, queue, handling, running).await;
     }
@@ -278,8 +331,9 @@ async fn work(client: &Client, id: &str, what: Work, running: watch::Receiver<()
     let worker = group.max_records(records_max).max_wait(Duration::from_millis(what.batch_wait_ms)).start();
     register(id, worker.control());
     match what.form {
-        Form::Shards => handle_shards(worker, handling, running).await,
-        Form::Keys => handle_keys(worker, handling, running).await,
+        // In this form the agent has its own loop for each shard, and the library could not interrupt it.
+        Form::Shards if what.compute_ms == 0 => handle_shards(worker, handling, running).await,
+        Form::Shards | Form::Keys => handle_keys(worker, handling, running).await,
         Form::Loop | Form::Batches | Form::Collect => handle_batches(worker, &what, handling, running).await,
     }
 }
@@ -300,7 +354,7 @@ async fn handle_queue(
         async move {
             handling.tell(&record, 0, receive_count);
             misbehave(&record.data).await;
-            tokio::time::sleep(handling.time).await;
+            handling.take_time().await;
             match &record.data {
                 data if data.starts_with(b"fail") => Err(Unhandled::Failed("as told")),
                 data if data.starts_with(b"hopeless") => Err(Unhandled::Refused("as told")),
@@ -349,7 +403,11 @@ async fn handle_batches(
                     emit("batch", &handling.id, json!({"shard": batch.shard.0, "records": batch.records.len()}));
                 }
                 batch.clone().into_user_records().for_each(|record| handling.begin(&record, batch.token));
-                tokio::time::sleep(handling.time).await;
+                if batch.records.iter().any(|record| is_failing(&record.data)) {
+                    die(worker, &handling.id);
+                    return Ok(());
+                }
+                handling.take_time().await;
                 match what.form {
                     Form::Collect => _ = collected.insert(batch.shard, batch),
                     _ => worker.done(&batch),
@@ -378,14 +436,26 @@ async fn handle_keys(worker: Worker, handling: Handling, mut running: watch::Rec
         let handling = &handling;
         async move {
             handling.begin(&record, token);
-            tokio::time::sleep(handling.time).await;
-            Ok::<(), Infallible>(())
+            handling.take_time().await;
+            if is_failing(&record.data) { Err(Unhandled::Failed("as told")) } else { Ok(()) }
         }
     };
-    worker.run(8, stop, handle).await.map_err(|error| match error {
-        RunError::Work(error) => error.into(),
-        RunError::Handler(never) => match never {},
-    })
+    match worker.run_with(Retries::at_most(0), 8, stop, handle).await {
+        Ok(()) => {}
+        Err(RunError::Work(error)) => return Err(error.into()),
+        Err(RunError::Handler(_)) => emit("died", &handling.id, json!({})),
+    }
+    Ok(())
+}
+
+fn is_failing(data: &[u8]) -> bool {
+    data.starts_with(b"fail")
+}
+
+/// Drops the worker, as an error in the program's own loop does.
+fn die(worker: Worker, id: &str) {
+    drop(worker);
+    emit("died", id, json!({}));
 }
 
 /// Handles several shards concurrently.
@@ -403,6 +473,10 @@ async fn handle_shards(
             next = worker.next() => {
                 let Some(batch) = next else { break };
                 let batch = batch?;
+                if batch.records.iter().any(|record| is_failing(&record.data)) {
+                    die(worker, &handling.id);
+                    return Ok(());
+                }
                 let queue = shards.entry(batch.shard).or_insert_with(|| {
                     let (queue, batches) = mpsc::unbounded_channel();
                     let handler = Handler { handling: handling.clone(), done: done.clone() };
@@ -427,10 +501,19 @@ async fn handle_shards(
 struct Handling {
     /// Of the command.
     id: String,
+    /// How long a handler waits, and how long it computes.
     time: Duration,
+    busy: Duration,
 }
 
 impl Handling {
+    async fn take_time(&self) {
+        compute(self.busy);
+        if !self.time.is_zero() {
+            tokio::time::sleep(self.time).await;
+        }
+    }
+
     fn begin(&self, record: &UserRecord, token: u64) {
         self.tell(record, token, 0);
     }
@@ -463,9 +546,7 @@ impl Handler {
                     return;
                 }
                 self.handling.begin(&record, token);
-                if !self.handling.time.is_zero() {
-                    tokio::time::sleep(self.handling.time).await;
-                }
+                self.handling.take_time().await;
                 let _ = self.done.send((lease, RecordPlace::from(&record)));
             }
         }

@@ -42,9 +42,6 @@ class Feature(Enum):
     GZIP_FOR_WORKERS = "compression of a worker's records"
     ONE_NODE_FOR_ALL_SHARDS = "producers and readers that use one node for all shards"
     REPEATED_FAILURES = "a failure that `close` repeats after another thread's `flush`"
-    COMPUTING_HANDLERS = "a handler that computes"
-    DEATH_IN_STATS = "a handler's failure in the statistics"
-    CONNECT_TIMEOUTS = "the default timeouts for connecting"
 
 
 LACKING = {
@@ -58,15 +55,13 @@ LACKING = {
     },
     "typescript": {Feature.REPEATED_FAILURES},
 }
-# What a client or its agent should have, but does not have yet.
-MISSING = {"rust": {Feature.COMPUTING_HANDLERS, Feature.DEATH_IN_STATS, Feature.CONNECT_TIMEOUTS}}
 # The features whose checks the current scenario has left out, by language.
 left_out = defaultdict(set)
 
 
 def has(agent, feature):
     """The only way to exempt a language from a check, so that the summary never counts that check as passed."""
-    if feature in LACKING.get(agent.name, ()) or feature in MISSING.get(agent.name, ()):
+    if feature in LACKING.get(agent.name, ()):
         left_out[agent.name].add(feature)
         return False
     return True
@@ -177,6 +172,34 @@ def a_paused_worker_keeps_its_shards_and_shows_its_lag(agent, _cluster, _togethe
     agent.do("stop", "worker")
 
 
+def states(agent, cluster, group):
+    """The conditions of a group, each with its reason."""
+    health = json.loads(cluster.command(f"group describe {group} --stream {agent.stream} -o json"))["health"]
+    return {condition["state"]: condition["reason"] for condition in health["conditions"]}
+
+
+def only_a_stuck_worker_makes_its_group_late(agent, cluster, _together):
+    agent.do("create_stream", "stream", shards=1)
+    workers = {
+        "batching": {"form": "batches", "batch_records": 500, "batch_wait_ms": HOUR_MS},
+        "paused": {},
+        "stuck": {"handle_ms": 25_000},
+    }
+    for name, fields in workers.items():
+        agent.do("create_group", f"group-{name}", group=name)
+        agent.send("work", name, group=name, events=True, **fields)
+        agent.wait(name, "shard")
+    agent.stats("paused", "pause")
+    agent.do("produce", "producer", records=1)
+    eventually("the stuck worker is late", lambda: "late" in states(agent, cluster, "stuck"))
+    eventually("the paused worker is only paused", lambda: list(states(agent, cluster, "paused")) == ["paused"])
+    assert states(agent, cluster, "batching") == {}
+    agent.stats("paused", "resume")
+    eventually("the resumed worker is well", lambda: not states(agent, cluster, "paused"))
+    for name in workers:
+        agent.do("stop", name)
+
+
 def the_pause_of_a_shard_outlasts_its_splits(agent, cluster, _together):
     agent.create(1)
     agent.send("work", "worker", events=True)
@@ -213,8 +236,6 @@ def records_behind(agent, cluster, group):
 
 
 def a_busy_worker_acknowledges_and_lets_its_program_run(agent, cluster, _together):
-    if not has(agent, Feature.COMPUTING_HANDLERS):
-        return
     # A worker needs 20 s for these, which is longer than a node waits for a heartbeat.
     records = 400
     agent.do("create_stream", "stream", shards=1)
@@ -235,8 +256,6 @@ def a_busy_worker_acknowledges_and_lets_its_program_run(agent, cluster, _togethe
 
 
 def a_busy_queue_worker_keeps_the_jobs_that_it_has_received(agent, _cluster, _together):
-    if not has(agent, Feature.COMPUTING_HANDLERS):
-        return
     agent.do("create_stream", "stream", shards=1)
     # The worker receives 16 jobs at once, which together take longer than their visibility.
     agent.do("produce", "producer", records=16)
@@ -253,8 +272,6 @@ def a_busy_queue_worker_keeps_the_jobs_that_it_has_received(agent, _cluster, _to
 
 
 def a_busy_reader_lets_its_program_run(agent, _cluster, _together):
-    if not has(agent, Feature.COMPUTING_HANDLERS):
-        return
     agent.do("create_stream", "stream", shards=1)
     agent.do("produce", "producer", records=100)
     agent.send("follow", "reader", records=100, compute_ms=50, asynchronous=True)
@@ -266,7 +283,7 @@ def a_busy_reader_lets_its_program_run(agent, _cluster, _together):
 
 def a_new_process_connects_with_a_small_share_of_a_core(agent, cluster, _together):
     # The agents' own timeouts are longer than the libraries' default.
-    default = {"timeout_ms": 10_000} if has(agent, Feature.CONNECT_TIMEOUTS) else {}
+    default = {"timeout_ms": 10_000}
     agent.create(1)
     cluster.command(f"put {agent.stream} --key k first")
     for name, action, event, fields in [
@@ -288,8 +305,6 @@ def a_new_process_connects_with_a_small_share_of_a_core(agent, cluster, _togethe
 
 
 def a_worker_that_has_died_of_its_handler_reports_a_problem(agent, cluster, _together):
-    if not has(agent, Feature.DEATH_IN_STATS):
-        return
     agent.create(1)
     agent.send("work", "stopped")
     deliver(agent, "producer", "stopped", 1)
@@ -302,8 +317,9 @@ def a_worker_that_has_died_of_its_handler_reports_a_problem(agent, cluster, _tog
         agent.wait(form, "died")
         problem = agent.stats(form).get("problem") or ""
         assert problem.startswith("the worker has stopped"), (form, problem)
-        # Most languages do not show the exception in a loop to the iterator.
-        assert form == "loop" or "as told" in problem, (form, problem)
+        # A library does not see the error in a program's own loop. Rust has a handler only for the form `keys`.
+        is_own_loop = form == "loop" or (agent.name == "rust" and form != "keys")
+        assert is_own_loop or "as told" in problem, (form, problem)
 
 
 def close_repeats_a_failure_unless_flush_is_not_strict(agent, _cluster, _together):
@@ -622,6 +638,7 @@ SCENARIOS = {
         a_batch_that_exceeds_the_credit_does_not_wait,
         collecting_by_hand_continues_after_a_split,
         a_paused_worker_keeps_its_shards_and_shows_its_lag,
+        only_a_stuck_worker_makes_its_group_late,
         the_pause_of_a_shard_outlasts_its_splits,
         a_queue_worker_reports_a_new_queue_and_can_be_paused,
         nothing_is_read_before_a_future_start,
@@ -680,9 +697,7 @@ def summary(agents, ended_well):
     parts = [f"{len(passed)} of {len(agents)} passed"]
     parts += [f"{name} failed" for name in failed]
     for name, features in left_out.items():
-        for one in features:
-            why = "SKIPPED for" if one in MISSING.get(name, ()) else "not applicable to"
-            parts.append(f"{why} {name}: {one.value}")
+        parts += [f"not applicable to {name}: {one.value}" for one in features]
     return "; ".join(parts)
 
 

@@ -54,7 +54,7 @@ impl KclWorkers {
 
     /// Starts a worker with a version of the KCL and the options of `kcl/run`. Returns its name.
     pub fn start(&mut self, version: &str, options: &[&str]) -> anyhow::Result<String> {
-        let worker = format!("worker-{}", self.started.len());
+        let worker = format!("{}-worker-{}", self.name, self.started.len());
         let log = File::create(self.dir.path().join(&worker))?;
         let mut command = KCL.command_for(&self.server);
         command.args(["run", version, &self.name, &worker]).arg(self.dir.path().join("records")).args(options);

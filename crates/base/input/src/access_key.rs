@@ -96,6 +96,18 @@ mod tests {
     }
 
     #[test]
+    fn the_files_of_all_libraries_are_read_alike() {
+        let folder =
+            std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/clients/conformance/credentials");
+        let read = |name: &str| crate::text::decode(&std::fs::read(folder.join(name)).unwrap()).unwrap();
+        for row in read("expected.tsv").lines() {
+            let mut cells = row.split('\t').map(str::to_owned);
+            let name = cells.next().unwrap();
+            assert_eq!(parse(&read(&name)), cells.next().zip(cells.next()), "{name}");
+        }
+    }
+
+    #[test]
     fn a_secret_may_contain_the_signs_of_comments() {
         for (saved, secret) in [("#a;b#", "#a;b#"), ("'a #b'", "a #b"), ("a== # padded", "a==")] {
             assert_eq!(parse(&format!("{ID} = A\n{SECRET} = {saved}")).unwrap().1, secret);

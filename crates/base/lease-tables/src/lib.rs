@@ -32,6 +32,6 @@ pub use operation::Operation;
 pub use refusal::{CancellationReason, Refusal, RefusalKind};
 pub use request::{Read, Request, Write, checked_name};
 pub use store::activity::{Activity, RecentActivity};
-pub use store::leases::{Lease, LeasePage, LeaseTable};
+pub use store::leases::{Lease, LeasePage, LeaseTable, lease_attributes, split_key};
 pub use store::{Answer, Malformed, TableUsage, Tables};
 pub use value::{Binary, Item, Value};

@@ -26,6 +26,7 @@ use super::time_limit::within;
 use super::{Queue, RECORDS_MAX, ReceiptFailure, Received, ReceivedRecord, Rejection};
 use crate::dead_letters::is_permanent;
 use crate::internal::KeyProblem;
+use crate::time_slice::TimeSlice;
 use crate::transport::retry::CallError;
 use crate::user_record::UserRecord;
 use crate::worker::{Unhandled, WorkError};
@@ -84,7 +85,10 @@ impl Queue {
         let (mut receiving, mut is_stopping) = (None::<BoxFuture<'_, _>>, false);
         let at_once = at_once.max(1);
         let shared = &self.control.0;
+        shared.note_started();
+        let mut slice = TimeSlice::begin();
         while !is_stopping || !running.is_empty() {
+            slice.renew().await;
             let is_paused = shared.is_paused();
             if is_paused {
                 run.give_back();
@@ -100,15 +104,16 @@ impl Queue {
                 () = &mut stop, if !is_stopping => is_stopping = true,
                 () = shared.until_stopping(), if !is_stopping => is_stopping = true,
                 () = shared.until_resumed(), if is_paused => {}
-                Some((receipt, rejection)) = running.next() => {
-                    run.finish(receipt, rejection);
-                    while let Some(Some((receipt, rejection))) = running.next().now_or_never() {
-                        run.finish(receipt, rejection);
-                    }
-                }
                 Some(answer) = run.calls.next() => run.answered(answer),
                 () = tokio::time::sleep_until(extend_at.unwrap_or_else(Instant::now)), if extend_at.is_some() => {
                     run.extend();
+                }
+                // After the calls, so that handlers which never wait do not keep the other jobs from being extended.
+                Some((receipt, rejection)) = running.next() => {
+                    run.finish(receipt, rejection);
+                    while !slice.is_over() && let Some(Some((receipt, rejection))) = running.next().now_or_never() {
+                        run.finish(receipt, rejection);
+                    }
                 }
                 Some(received) = async { Some(receiving.as_mut()?.await) } => {
                     receiving = None;
@@ -124,6 +129,9 @@ impl Queue {
         }
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, run.flush()).await;
         shared.stats.lock().nodes.clear();
+        if let Some(error) = &run.error {
+            shared.note_stopped(error);
+        }
         run.error.map_or(Ok(()), |error| Err(WorkError::Refused(error)))
     }
 

@@ -226,7 +226,7 @@ impl Call<'_> {
                     }
                     Ok(Some(WorkResponse { what: Some(What::Heartbeat(heartbeat)) })) => {
                         self.note_heartbeat(client, heartbeat);
-                        send(requests.as_ref(), work_request::What::Heartbeat(Heartbeat::default()));
+                        send(requests.as_ref(), work_request::What::Heartbeat(self.inbox.heartbeat(self.number)));
                     }
                     Ok(Some(response)) => self.handle(response)?,
                     Ok(None) if requests.is_none() => return Ok(()),
@@ -253,7 +253,7 @@ impl Call<'_> {
     }
 
     fn note_heartbeat(&mut self, client: &Client, heartbeat: Heartbeat) {
-        let Heartbeat { problem, lag_ms, unacked_bytes, node_address } = heartbeat;
+        let Heartbeat { problem, lag_ms, unacked_bytes, node_address, .. } = heartbeat;
         self.node_address = Some(node_address);
         let problem = Some(problem).filter(|problem| !problem.is_empty());
         let mut stats = self.inbox.stats.lock();

@@ -70,6 +70,6 @@ impl Control {
 
     /// The current state, for health checks and metrics.
     pub fn stats(&self) -> Stats {
-        self.0.stats.lock().clone()
+        self.0.snapshot()
     }
 }

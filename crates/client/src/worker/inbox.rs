@@ -1,6 +1,9 @@
 //! What the task of a worker shares with the application: the [`Pending`] batches and events, and the statistics.
 
+use std::fmt::Display;
+
 use parking_lot::Mutex;
+use thalweg_proto::v1::Heartbeat;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,11 +23,13 @@ struct State {
     pending: Pending,
     error: Option<WorkError>,
     has_ended: bool,
+    /// Why the worker has stopped without being asked to.
+    stop_cause: Option<String>,
 }
 
 impl Inbox {
     pub(super) fn new(batching: Batching) -> Inbox {
-        let state = State { pending: Pending::new(batching), error: None, has_ended: false };
+        let state = State { pending: Pending::new(batching), error: None, has_ended: false, stop_cause: None };
         Inbox { state: Mutex::new(state), changed: Notify::new(), stats: Mutex::default() }
     }
 
@@ -37,12 +42,40 @@ impl Inbox {
 
     /// Nothing more comes. The application gets the error after the batches.
     pub(super) fn end(&self, error: Option<WorkError>) {
+        if let Some(error) = &error {
+            self.note_stopped(error);
+        }
         let mut state = self.state.lock();
         state.has_ended = true;
         state.error = state.error.take().or(error);
         drop(state);
         self.stats.lock().nodes.clear();
         self.changed.notify_waiters();
+    }
+
+    /// Reports a problem from now on, whatever the calls of the worker still report. The first cause counts.
+    pub(crate) fn note_stopped(&self, cause: impl Display) {
+        self.state.lock().stop_cause.get_or_insert_with(|| cause.to_string());
+    }
+
+    /// Forgets why an earlier run of a queue has stopped.
+    pub(crate) fn note_started(&self) {
+        self.state.lock().stop_cause = None;
+    }
+
+    pub(super) fn snapshot(&self) -> Stats {
+        let stopped = self.state.lock().stop_cause.as_ref().map(|cause| format!("the worker has stopped: {cause}"));
+        let stats = self.stats.lock().clone();
+        Stats { problem: stopped.or(stats.problem), ..stats }
+    }
+
+    /// The answer to a heartbeat of the node in this call.
+    pub(super) fn heartbeat(&self, call: u64) -> Heartbeat {
+        self.state.lock().pending.heartbeat(call)
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.state.lock().pending.is_stopping()
     }
 
     pub(crate) fn is_paused(&self) -> bool {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use thalweg_proto::v1::Heartbeat;
 use thalweg_types::ShardId;
 use tokio::time::Instant;
 
@@ -159,6 +160,16 @@ impl Pending {
         }
         let mut lineage = std::iter::once(lease.shard).chain(lease.ancestors.iter().copied().map(ShardId));
         lineage.find_map(|shard| self.paused.get(&shard).copied()).unwrap_or(self.are_all_paused)
+    }
+
+    /// Reports the waits that the application has chosen, so that the group does not count as late because of them.
+    pub(super) fn heartbeat(&self, call: u64) -> Heartbeat {
+        let paused = self.leases.iter().filter(|(id, lease)| id.call == call && self.is_paused(lease));
+        Heartbeat {
+            batch_wait_ms: self.batching.wait_max.as_millis() as u64,
+            paused_leases: paused.map(|(id, _)| id.lease).collect(),
+            ..Heartbeat::default()
+        }
     }
 
     pub(super) fn is_all_paused(&self) -> bool {

@@ -71,6 +71,7 @@ impl Worker {
         handle: impl Fn(GroupRecord) -> F,
     ) -> Result<(), RunError<E>> {
         if let Some(problem) = retries.problem(&self.stream) {
+            self.inbox.note_stopped(&problem);
             self.leave().await;
             return Err(RunError::Work(WorkError::Refused(WireError::new(Reason::InvalidArgument, problem))));
         }
@@ -110,6 +111,7 @@ impl<E> Run<E> {
     ) -> Result<(), RunError<E>> {
         let (mut running, mut stop, mut is_stopping) = (FuturesUnordered::new(), pin!(stop), false);
         loop {
+            self.worker.slice.renew().await;
             let is_paused = !is_stopping && self.worker.inbox.is_paused();
             while self.error.is_none()
                 && !is_paused
@@ -150,8 +152,20 @@ impl<E> Run<E> {
                 self.worker.leases.lock().revoke_all();
             }
         }
+        self.note_error();
         self.worker.leave().await;
         self.error.map_or(Ok(()), Err)
+    }
+
+    fn note_error(&self) {
+        match &self.error {
+            Some(RunError::Work(error)) => self.worker.inbox.note_stopped(error),
+            Some(RunError::Handler(error)) => self.worker.inbox.note_stopped(match (self.describe)(error) {
+                text if text.is_empty() => "its handler has failed".to_owned(),
+                text => format!("its handler has failed: {text}"),
+            }),
+            None => {}
+        }
     }
 
     fn add(&mut self, batch: GroupBatch) {

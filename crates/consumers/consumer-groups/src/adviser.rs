@@ -97,6 +97,10 @@ impl AdviserApi {
         ConsumerGroupMonitor::new(self.clone())
     }
 
+    pub(crate) fn context(&self) -> &Context {
+        &self.context
+    }
+
     pub(crate) fn parts(&self) -> &Parts {
         &self.context.parts
     }
@@ -207,6 +211,7 @@ impl AdviserApi {
             one_process: request.one_process,
             oldest_unacked_ms: request.oldest_unacked_ms,
             stalled_ms: request.stalled_ms,
+            waits: request.waits,
             node_address: request.address,
             problem: request.problem,
         };

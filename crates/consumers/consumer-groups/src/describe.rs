@@ -44,7 +44,7 @@ pub(crate) async fn group(
 }
 
 /// The members of a group; none if the adviser does not answer.
-async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMember> {
+pub(crate) async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMember> {
     let Some(adviser) = image.adviser_shard() else { return Vec::new() };
     let request = ListMembersRequest { adviser_shard: Some(image.shard_ref(adviser)), group: Some(image.group_ref()) };
     context.cursors(&image.stream.name).members(request).await.unwrap_or_default()

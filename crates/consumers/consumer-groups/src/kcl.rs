@@ -11,6 +11,7 @@
 mod board;
 mod checkpoints;
 mod matching;
+mod namespaces;
 mod seek;
 mod service;
 mod survey;

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use thalweg_proto::v1::{GroupMember, MemberState};
+use thalweg_proto::v1::{GroupMember, MemberState, WorkerWaits};
 use thalweg_types::ShardId;
 use tokio::time::Instant;
 
@@ -52,6 +52,7 @@ pub(crate) struct Report {
     pub(crate) one_process: bool,
     pub(crate) oldest_unacked_ms: u64,
     pub(crate) stalled_ms: Option<u64>,
+    pub(crate) waits: Option<WorkerWaits>,
     pub(crate) node_address: String,
     /// What keeps a member that is a node from its work.
     pub(crate) problem: String,
@@ -141,6 +142,7 @@ impl Members {
             one_process: false,
             oldest_unacked_ms: 0,
             stalled_ms: None,
+            waits: None,
             node_address: String::new(),
             problem: String::new(),
         };
@@ -301,6 +303,7 @@ impl Members {
             joined_ms: member.report.call.began_ms,
             oldest_unacked_ms: member.report.oldest_unacked_ms,
             stalled_ms: member.report.stalled_ms,
+            waits: member.report.waits.clone(),
             node_address: member.report.node_address.clone(),
             problem: member.report.problem.clone(),
             ..GroupMember::default()

@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{CatalogOperation, ConsumerGroup, GroupBacklog, GroupTrouble, Stream};
+use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 use tokio::time::Instant;
 
 use crate::adviser::AdviserApi;
 use crate::context::ConsumerGroupImage;
 use crate::counts::LeaseCounts;
-use crate::kafka;
 use crate::lag_events::{Behind, LagEvents};
+use crate::{describe, kafka};
 
 const INTERVAL: Duration = Duration::from_secs(15);
 
@@ -102,14 +103,29 @@ impl ConsumerGroupMonitor {
     }
 
     async fn record(&self, ConsumerGroupName { stream, group }: ConsumerGroupName, mut trouble: GroupTrouble) {
-        if let GroupTrouble::Stalled { shard, member: member @ None } = &mut trouble {
-            *member = self.kafka_reader(&stream, &group, *shard).await;
+        match &mut trouble {
+            GroupTrouble::Stalled { shard, member: member @ None } => {
+                *member = self.kafka_reader(&stream, &group, *shard).await;
+            }
+            GroupTrouble::Stalled { shard, .. } if self.waits_by_choice(&stream, &group, *shard).await => return,
+            _ => {}
         }
         tracing::warn!(%stream, group, ?trouble, "a consumer group is not keeping up");
         let note = CatalogOperation::NoteGroup { stream, group, trouble };
         if let Err(error) = (self.adviser.parts().node.change)(note).await {
             tracing::debug!(%error, "cannot record a consumer group's problem in the event log");
         }
+    }
+
+    /// Whether the shard's worker has paused it, or is still collecting a batch.
+    async fn waits_by_choice(&self, stream: &StreamName, group: &str, shard: ShardId) -> bool {
+        let catalog = self.adviser.parts().node.catalog.borrow().clone();
+        let Ok(image) = ConsumerGroupImage::of(&catalog, stream, group) else { return false };
+        let members = describe::members(self.adviser.context(), &image).await;
+        let waits = members.into_iter().find(|member| member.shards.contains(&shard.0)).and_then(|member| member.waits);
+        waits.is_some_and(|waits| {
+            waits.paused_shards.contains(&shard.0) || waits.batch_wait_ms > 0 && waits.overdue_ms <= LATE_AFTER_MS
+        })
     }
 
     /// In a group of Kafka, a member that has a partition of the shard. The shard itself does not know the members.

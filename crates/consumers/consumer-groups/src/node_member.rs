@@ -425,6 +425,7 @@ impl NodeMember {
             state: member_state.into(),
             oldest_unacked_ms: 0,
             stalled_ms: None,
+            waits: None,
             address: self.context.parts.address.clone(),
             one_process: false,
             revision: state.image.revision,

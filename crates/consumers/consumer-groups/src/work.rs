@@ -16,5 +16,6 @@ mod lease;
 mod outbox;
 mod progress;
 mod session;
+mod waits;
 
 pub(crate) use session::serve;

@@ -6,14 +6,14 @@ use thalweg_catalog::JOBS_HELD;
 use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_input::duration;
 use thalweg_proto::permit::PROBLEM_HIDDEN;
-use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
+use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState, WorkerWaits};
 use thalweg_types::{ReaderCounts, ReaderError, ShardId, Tally, UnixMillis, visible};
 
 use crate::unmapped::UnmappedFields;
 
 /// An hour before the critical alert.
 const EXPIRING_WITHIN_MS: u64 = 2 * 3_600_000;
-/// Most unmapped fields or unused rules that a reason names.
+/// Most unmapped fields, unused rules or paused shards that a reason names.
 const FIELDS_NAMED_MAX: usize = 5;
 
 /// All that is known of a reader.
@@ -32,7 +32,7 @@ pub(crate) struct Observation {
     pub(crate) is_held: bool,
     /// Whether the hold is for a dispute about the ownership, and not for a move.
     pub(crate) is_disputed: bool,
-    /// How long its settings make a record wait.
+    /// How long its settings, or its workers, make a record wait.
     pub(crate) gathers_ms: u64,
     /// Why the rest may be incomplete.
     pub(crate) unknown: Option<String>,
@@ -45,6 +45,8 @@ pub(crate) struct Observation {
     pub(crate) has_lost: bool,
     /// Whether a KCL application has not run since the upgrade that began to track its workers.
     pub(crate) is_abandoned: bool,
+    /// Whether a KCL application sends no metrics that show whether it has caught up.
+    pub(crate) lacks_metrics: bool,
     /// Why the stream of a KCL application is unknown.
     pub(crate) unknown_stream: Option<&'static str>,
     pub(crate) records_behind: u64,
@@ -64,6 +66,9 @@ pub(crate) struct Observation {
     pub(crate) throttling_quota: Option<String>,
     /// The longest time for which a worker has not acknowledged a record.
     pub(crate) oldest_unacked_ms: u64,
+    pub(crate) worker_waits: WorkerWaits,
+    /// Whether the workers of a queue have held a job for too long, and have finished none in that time.
+    pub(crate) has_stuck_job: bool,
     pub(crate) full_shards: u32,
     /// If dead letters wait, the command that lists them.
     pub(crate) dead_letters_command: Option<String>,
@@ -113,6 +118,7 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         state: conditions.first().map_or(ReaderState::Active.into(), |condition| condition.state),
         conditions,
         is_kafka: seen.is_kafka,
+        batch_wait_ms: seen.gathers_ms,
         millis_behind: seen.millis_behind,
         records_behind: seen.records_behind,
         has_more_records: seen.has_more_records,
@@ -154,8 +160,16 @@ impl Observation {
         !self.is_paused && !self.is_held
     }
 
+    /// The lag of a whole group includes its paused shards and the longest batch wait of any worker. So each worker is also
+    /// judged by its own records.
     fn is_late(&self) -> bool {
-        self.should_work() && self.overdue_ms.unwrap_or(self.millis_behind) > self.late_after_ms()
+        let is_behind = self.overdue_beyond_batch_ms() > LATE_AFTER_MS;
+        let has_late_worker = self.has_stuck_job || self.worker_waits.overdue_ms > LATE_AFTER_MS;
+        self.should_work() && (has_late_worker || is_behind && self.worker_waits.paused_shards.is_empty())
+    }
+
+    fn overdue_beyond_batch_ms(&self) -> u64 {
+        self.overdue_ms.unwrap_or(self.millis_behind).saturating_sub(self.gathers_ms)
     }
 
     fn late_after_ms(&self) -> u64 {
@@ -211,6 +225,16 @@ fn held(seen: &Observation, _: UnixMillis) -> Option<String> {
 }
 
 fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
+    // A short pause is ordinary back-pressure.
+    let shards = &seen.worker_waits.paused_shards;
+    if !shards.is_empty() && seen.worker_waits.paused_lag_ms.max(seen.overdue_beyond_batch_ms()) > LATE_AFTER_MS {
+        return Some(format!(
+            "a worker has paused {}, and the group's oldest record has waited for {}: the worker's program has to \
+             resume it",
+            listed(shards.iter().map(|shard| ShardId(*shard).to_string()))?,
+            about(seen.millis_behind)
+        ));
+    }
     let command = match seen.kind {
         ReaderKind::Delivery => "deliver",
         ReaderKind::Schedule => "sql schedule",
@@ -236,7 +260,7 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
     let reason = match seen.kind {
         ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue if !seen.is_late() => return None,
         ReaderKind::Delivery | ReaderKind::Trigger => "no node is running it: see `thalweg admin nodes`",
-        ReaderKind::Queue => "no worker is receiving its records",
+        ReaderKind::Queue => "no worker is receiving its records: the workers have stopped, or are paused",
         ReaderKind::Kcl => "no worker has been seen for a minute: start the application, or delete its lease table",
         ReaderKind::Schedule => "a window is due, and needs a free `thalweg sql worker`",
         // A consumer that is no member shows only when it next commits.
@@ -302,6 +326,14 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
         ));
     }
     if let Some(shard) = seen.late_shard.filter(|_| seen.is_late()) {
+        if seen.lacks_metrics && !seen.lacks_workers {
+            return Some(format!(
+                "its oldest record has waited for {behind} to be checkpointed in {shard}. Without its metrics, an idle \
+                 application looks like one that hangs: set `metricsLevel` to SUMMARY and send its CloudWatch calls to \
+                 this cluster, or checkpoint after every batch. If it already sends metrics, set the tag \
+                 `thalweg:application` of its lease table to its `applicationName`"
+            ));
+        }
         return Some(format!(
             "its oldest record has waited for {behind} to be processed and checkpointed: check the worker that holds the \
              lease of {shard}"
@@ -309,6 +341,11 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
     }
     seen.is_late().then(|| match seen.kind {
         ReaderKind::Schedule => format!("its next window has been due for {behind}"),
+        _ if seen.has_stuck_job => format!(
+            "its workers are not finishing their jobs, and the oldest has waited for {behind}: check the handlers, or \
+             allow longer jobs with `thalweg queue change {} --time-limit`",
+            seen.name
+        ),
         _ if seen.is_kafka => format!("its oldest record has waited for {behind} to be read and committed"),
         _ if seen.oldest_unacked_ms > LATE_AFTER_MS => {
             format!("a worker is not acknowledging its records, and the oldest has waited for {behind}")

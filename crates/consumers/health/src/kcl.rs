@@ -77,7 +77,7 @@ fn is_lost(removed: SequenceNumber, checkpoint: Option<SequenceNumber>, started:
     checkpoint.map_or(removed.record_secs() > started.secs(), |checkpoint| removed > checkpoint)
 }
 
-fn of_checkpoints(reader: &KclReader, facts: ReaderFacts, stream: &Stream, now: UnixMillis) -> Observation {
+pub(crate) fn of_checkpoints(reader: &KclReader, facts: ReaderFacts, stream: &Stream, now: UnixMillis) -> Observation {
     let reported = of_reports(reader, stream, now);
     let has_lost = facts.has_lost;
     let late_shard = (facts.oldest_undone_ms > 0).then_some(ShardId(facts.due_shard));
@@ -101,6 +101,7 @@ fn of_checkpoints(reader: &KclReader, facts: ReaderFacts, stream: &Stream, now: 
         has_partial_counts: true,
         lacks_workers: reported.lacks_workers,
         is_abandoned: reader.is_abandoned,
+        lacks_metrics: reader.lacks_metrics,
         has_lost,
         late_shard,
         ..measured

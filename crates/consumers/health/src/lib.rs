@@ -16,6 +16,8 @@ mod cameras;
 mod encryption_notices;
 mod error_outputs;
 mod kcl;
+#[cfg(test)]
+mod lives_test;
 mod measure;
 mod monitor;
 mod observe;

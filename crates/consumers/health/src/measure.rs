@@ -12,6 +12,7 @@ use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
 use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::{
     GroupMember, GroupRef, KclPositions, MeasureReadersRequest, MeasureReadersResponse, MemberState, ReaderFacts,
+    WorkerWaits,
 };
 use thalweg_types::ShardId;
 
@@ -136,7 +137,7 @@ impl Health {
     }
 }
 
-fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
+pub(crate) fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
     let working = || members.iter().filter(|member| member.state() == MemberState::Working);
     let failing = working().find(|member| !member.problem.is_empty());
     ReaderFacts {
@@ -146,12 +147,23 @@ fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
             .map(|member| member.stalled_ms.unwrap_or(member.oldest_unacked_ms))
             .max()
             .unwrap_or(0),
+        waits: working().filter_map(|member| member.waits.clone()).reduce(longer_waits),
         ..ReaderFacts::default()
     }
 }
 
+fn longer_waits(mut one: WorkerWaits, other: WorkerWaits) -> WorkerWaits {
+    one.paused_shards.extend(other.paused_shards);
+    WorkerWaits {
+        batch_wait_ms: one.batch_wait_ms.max(other.batch_wait_ms),
+        paused_shards: one.paused_shards,
+        paused_lag_ms: one.paused_lag_ms.max(other.paused_lag_ms),
+        overdue_ms: one.overdue_ms.max(other.overdue_ms),
+    }
+}
+
 /// Adds the facts of other shards.
-fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
+pub(crate) fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
     let earlier = |one: u64, other: u64| if one == 0 || other == 0 { one.max(other) } else { one.min(other) };
     let more = other.waiting.unwrap_or_default();
     let due_ms = other.oldest_due_ms.unwrap_or(more.oldest_arrived_ms);
@@ -171,11 +183,13 @@ fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
     sum.counts = Some((&counts).into());
     sum.records_uncounted += other.records_uncounted;
     sum.in_flight += other.in_flight;
+    sum.oldest_held_ms = earlier(sum.oldest_held_ms, other.oldest_held_ms);
     sum.dead_letters += other.dead_letters;
     sum.full_shards += other.full_shards;
     if other.workers.is_some() {
         sum.workers = other.workers;
         sum.oldest_unacked_ms = other.oldest_unacked_ms;
+        sum.waits = other.waits;
     }
     if sum.problem.is_empty() {
         sum.problem = other.problem;

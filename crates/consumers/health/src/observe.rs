@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join, join_all};
-use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
+use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, QueueDefinition, Stream};
 use thalweg_client::dead_letters::PUT_BACK_GROUP;
-use thalweg_client::readers::KAFKA_COMMIT_INTERVAL_MS_MAX;
+use thalweg_client::readers::{KAFKA_COMMIT_INTERVAL_MS_MAX, LATE_AFTER_MS};
 use thalweg_consumer_groups::KclSurvey;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::readers::reader_counts;
@@ -23,6 +23,8 @@ use crate::unmapped::{UnmappedFields, unused_rules};
 pub(crate) const SILENT_AFTER_MS: u64 = 60_000;
 /// By how much the clock of a node that writes dead letters may differ from that of their shard's leader.
 const CLOCKS_DIFFER_MS: u64 = 5_000;
+/// How long the workers of a queue may hold a job without finishing any, unless its settings allow a longer job.
+const JOB_MS_MAX: u64 = 600_000;
 /// How long the nodes may take to join a new or changed job.
 const JOB_START_MS: u64 = 5_000;
 
@@ -100,7 +102,7 @@ impl Health {
         for (group, facts) in groups.iter().copied().zip(measured.facts) {
             let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
-            seen.gathers_ms = group.queue().map_or(settings.gathers_ms, |queue| queue.delay_ms);
+            seen.gathers_ms = seen.gathers_ms.max(settings.gathers_ms);
             seen.has_partial_counts |= settings.has_predecessor;
             seen.is_table = settings.is_table;
             if group.is_kafka {
@@ -200,6 +202,8 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
         has_partial_counts: group.has_partial_counts() || (!keeps_closed_counts && has_lost_shard(stream, group)),
         lacks_workers: facts.workers == Some(0) && !is_starting(group, now),
         oldest_unacked_ms: facts.oldest_unacked_ms,
+        gathers_ms: facts.waits.as_ref().map_or(0, |waits| waits.batch_wait_ms),
+        worker_waits: facts.waits.clone().unwrap_or_default(),
         ..Observation::default()
     };
     if let Some(job) = &group.job {
@@ -209,7 +213,7 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
         seen.table_warnings.clone_from(&job.findings.warnings);
     }
     if group.is_queue() {
-        seen = of_queue(seen, &facts, now);
+        seen = of_queue(seen, group.queue(), &facts, now);
     }
     if !facts.problem.is_empty() {
         seen.counts.error = Some(ReaderError::new(&facts.problem, now));
@@ -219,7 +223,7 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
 }
 
 /// A client of Kafka that chooses its partitions itself is no member, and shows only in its commits.
-fn of_kafka(seen: Observation, members: Option<u32>, now: UnixMillis) -> Observation {
+pub(crate) fn of_kafka(seen: Observation, members: Option<u32>, now: UnixMillis) -> Observation {
     Observation {
         is_kafka: true,
         gathers_ms: KAFKA_COMMIT_INTERVAL_MS_MAX,
@@ -231,13 +235,26 @@ fn of_kafka(seen: Observation, members: Option<u32>, now: UnixMillis) -> Observa
 }
 
 /// A queue has no members, so its workers show only in what they do.
-fn of_queue(mut seen: Observation, facts: &ReaderFacts, now: UnixMillis) -> Observation {
+fn of_queue(
+    mut seen: Observation,
+    queue: Option<QueueDefinition>,
+    facts: &ReaderFacts,
+    now: UnixMillis,
+) -> Observation {
     let failed_at = seen.counts.error.as_ref().map(ReaderError::at).unwrap_or_default();
     let done_at = seen.counts.done.last;
     seen.lacks_workers = facts.in_flight == 0 && failed_at.max(done_at) < now.minus_ms(SILENT_AFTER_MS);
     if failed_at > done_at && facts.oldest_undone_ms > 0 && !seen.lacks_workers {
         seen.problem = Some("its workers are rejecting their records".to_owned());
     }
+    // Workers keep a job hidden while its handler hangs, so nothing waits if they have received all records.
+    let job_ms_max = queue.as_ref().map_or(0, |queue| queue.time_limit_ms.max(queue.visibility_ms)).max(JOB_MS_MAX);
+    let quiet_ms = now.0.saturating_sub(facts.oldest_held_ms.max(failed_at.max(done_at).0));
+    if facts.oldest_held_ms > 0 && quiet_ms > job_ms_max + LATE_AFTER_MS {
+        seen.has_stuck_job = true;
+        seen.millis_behind = seen.millis_behind.max(now.0.saturating_sub(facts.oldest_held_ms));
+    }
+    seen.gathers_ms = queue.map_or(0, |queue| queue.delay_ms);
     seen.full_shards = facts.full_shards;
     seen.counts.dead = Tally::new(facts.dead_letters, now);
     seen.dead_letters_command = (facts.dead_letters > 0).then(|| format!("thalweg queue dead-letters {}", seen.name));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_catalog::Catalog;
 use thalweg_proto::v1::ReaderKind;
-use thalweg_schedules::{ScheduleError, Schedules, Stored, Timing};
+use thalweg_schedules::{Progress, Schedule, ScheduleError, Schedules, Stored, Timing};
 use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis, visible};
 
 use crate::Health;
@@ -32,7 +32,9 @@ impl Health {
         let listed = Schedules::in_tables(self.tables.clone()).list().await?;
         let now = self.node.clock.now();
         let observe = |stored| match stored {
-            Ok(stored) => Ok(of_schedule(stored, catalog, now)),
+            Ok(Stored { schedule, progress, is_paused, .. }) => {
+                Ok(of_schedule(schedule, progress, is_paused, catalog, now))
+            }
             Err(ScheduleError::Unreadable { name, .. }) => {
                 let unknown = Some("it is damaged, or was created by a newer version".to_owned());
                 Ok(Observation { kind: ReaderKind::Schedule, name, unknown, ..Observation::default() })
@@ -43,8 +45,10 @@ impl Health {
     }
 }
 
-fn of_schedule(
-    Stored { schedule, progress, is_paused, .. }: Stored,
+pub(crate) fn of_schedule(
+    schedule: Schedule,
+    progress: Progress,
+    is_paused: bool,
     catalog: &Catalog,
     now: UnixMillis,
 ) -> Observation {

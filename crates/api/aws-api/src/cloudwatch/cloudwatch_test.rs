@@ -105,6 +105,7 @@ fn of_kcl(namespace: &str) -> Value {
     let dimension = |name: &str, value: &str| json!({ "Name": name, "Value": value });
     let processing = [dimension("Operation", "ProcessTask"), dimension("ShardId", "shardId-000000000003")];
     let of_stream = [dimension("Operation", "ProcessTask"), dimension("StreamId", "000000000000:orders:1")];
+    let renewing = |worker| [dimension("Operation", "RenewAllLeases"), dimension("WorkerIdentifier", worker)];
     let statistics =
         |count: f64, sum: f64, max: f64| json!({ "SampleCount": count, "Sum": sum, "Minimum": 0, "Maximum": max });
     json!({ "Namespace": namespace, "MetricData": [
@@ -112,6 +113,8 @@ fn of_kcl(namespace: &str) -> Value {
         { "MetricName": "RecordsProcessed", "Dimensions": of_stream, "Values": [10, 1.0], "Counts": [2, 1] },
         { "MetricName": "Success", "Dimensions": processing, "StatisticValues": statistics(5.0, 5.0, 1.0) },
         { "MetricName": "RenewLease.Success", "Dimensions": [dimension("Operation", "RenewAllLeases")], "Value": 0 },
+        { "MetricName": "CurrentLeases", "Dimensions": renewing("host-1"), "Value": 2 },
+        { "MetricName": "CurrentLeases", "Dimensions": renewing("host-2"), "Value": 0 },
         { "MetricName": "Time", "Dimensions": processing, "Value": 1.5, "Unit": "Milliseconds" },
         { "MetricName": "UserRecordsPut", "Dimensions": [dimension("StreamName", "orders")], "Value": 4 },
     ]})
@@ -124,7 +127,8 @@ async fn all_protocols_give_the_same_reports_with_and_without_compression() {
     let expected = [
         KclReport { shard: Some(3), millis_behind: Some(7), ..report.clone() },
         KclReport { stream: "orders".to_owned(), records: 21, ..report.clone() },
-        KclReport { failures: 1, ..report },
+        KclReport { failures: 1, ..report.clone() },
+        KclReport { worker: "host-1".to_owned(), ..report },
     ];
     for protocol in ALL {
         for is_packed in [false, true] {

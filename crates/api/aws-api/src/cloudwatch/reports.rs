@@ -10,7 +10,7 @@ use super::request::{Datum, MetricData};
 /// The operation that hands records to the application.
 const PROCESSING: &str = "ProcessTask";
 
-/// A report for each datum about lag, records or failures.
+/// A report for each datum about lag, records, failures or the owners of leases.
 pub(super) fn of(data: &MetricData) -> Vec<KclReport> {
     data.metric_data.iter().filter_map(|datum| report(&data.namespace, datum)).collect()
 }
@@ -22,6 +22,9 @@ fn report(application: &str, datum: &Datum) -> Option<KclReport> {
     match datum.metric_name.as_str() {
         "MillisBehindLatest" if operation == PROCESSING => report.millis_behind = Some(measured.maximum.0 as u64),
         "RecordsProcessed" if operation == PROCESSING => report.records = measured.sum.0 as u64,
+        "CurrentLeases" if measured.maximum.0 > 0.0 => {
+            report.worker = datum.dimension("WorkerIdentifier").filter(|worker| !worker.is_empty())?.to_owned();
+        }
         // Each attempt is a sample, which is 1 if it succeeded.
         name if name == "Success" || name.ends_with(".Success") => {
             report.failures = (measured.sample_count.0 - measured.sum.0) as u64;

@@ -124,11 +124,15 @@ pub(super) fn stream_of_job(name: &str) -> Result<StreamName, PageError> {
     name.parse().map_err(PageError::unavailable)
 }
 
-async fn render(visit: &Visit, subject: Subject) -> Answer {
+async fn render(visit: &Visit, mut subject: Subject) -> Answer {
+    subject.progress.gathers_ms = subject.progress.gathers_ms.max(subject.health.batch_wait_ms);
     let Subject { kind, name, stream, progress, health, facts, buttons } = &subject;
     let lag = progress.lag();
-    // A Kafka group may lag by records from before its creation without being late.
-    let causes = if health.is_kafka && !health.state().needs_attention() { Vec::new() } else { causes(progress) };
+    // A group may lag without being late: by shards that its workers have paused, or by records from before its creation.
+    let is_explained = *kind == ReaderKind::Group
+        && !health.name.is_empty()
+        && health.conditions.iter().all(|condition| condition.state() == ReaderState::Paused);
+    let causes = if is_explained { Vec::new() } else { causes(progress) };
     // A hot shard explains nothing if most shards are late.
     let late: Vec<_> = progress.shards.iter().filter(|shard| progress.is_late_by(shard.millis_behind)).collect();
     let worst =

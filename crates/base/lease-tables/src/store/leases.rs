@@ -1,7 +1,8 @@
 //! The checkpoints of all KCL applications, in the compact form from which the nodes derive their health.
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::ShardId;
+use serde_json::{Value as Json, json};
+use thalweg_types::{HashRange, ShardId};
 
 use super::Tables;
 use super::table::Stored;
@@ -29,6 +30,8 @@ pub struct LeaseTable {
     pub created_ms: u64,
     /// The value of [`LeaseTable::STREAM_TAG`].
     pub stream: Option<String>,
+    /// The value of [`LeaseTable::APPLICATION_TAG`].
+    pub application: Option<String>,
     /// Whether it has a resource policy.
     pub has_policy: bool,
     /// `None` if it has not been used since the cluster began to note that.
@@ -38,6 +41,8 @@ pub struct LeaseTable {
 impl LeaseTable {
     /// The tag that names the application's stream.
     pub const STREAM_TAG: &str = "thalweg:stream";
+    /// The tag that names the application, and so the namespace of its metrics.
+    pub const APPLICATION_TAG: &str = "thalweg:application";
 }
 
 /// The lease of one shard.
@@ -53,6 +58,8 @@ pub struct Lease {
     pub counter: Option<String>,
     /// The shard's highest hash key.
     pub range_end: Option<String>,
+    /// The identifier of the worker that holds it.
+    pub owner: Option<String>,
 }
 
 impl Tables {
@@ -72,6 +79,7 @@ impl Tables {
                 name: name.clone(),
                 created_ms: table.created_at.0,
                 stream: table.recorded.tags.get(LeaseTable::STREAM_TAG).cloned(),
+                application: table.recorded.tags.get(LeaseTable::APPLICATION_TAG).cloned(),
                 has_policy: table.policy.is_some(),
                 activity: recent.of(name, self),
             };
@@ -82,9 +90,33 @@ impl Tables {
 }
 
 /// The prefix and the shard in the key of a lease; `None` for other items, such as the lock of the KCL's leader.
-pub(super) fn split_key(key: &str) -> Option<(&str, ShardId)> {
+pub fn split_key(key: &str) -> Option<(&str, ShardId)> {
     let (prefix, shard) = key.split_at(key.rfind(':').map_or(0, |colon| colon + 1));
     Some((prefix, shard.strip_prefix("shardId-").filter(|digits| digits.len() == 12)?.parse().ok()?))
+}
+
+/// All that the KCL needs in a new lease, except its key and its counter.
+pub fn lease_attributes(
+    prefix: &str,
+    shard: ShardId,
+    range: HashRange,
+    parents: &[ShardId],
+    checkpoint: &str,
+) -> Vec<(&'static str, Json)> {
+    let mut attributes = vec![
+        ("checkpoint", json!({ "S": checkpoint })),
+        ("checkpointSubSequenceNumber", json!({ "N": "0" })),
+        ("ownerSwitchesSinceCheckpoint", json!({ "N": "0" })),
+        ("startingHashKey", json!({ "S": range.start().to_string() })),
+        ("endingHashKey", json!({ "S": range.end().to_string() })),
+    ];
+    if !parents.is_empty() {
+        attributes.push(("parentShardId", json!({ "SS": parents })));
+    }
+    if let Some(stream) = prefix.strip_suffix(':') {
+        attributes.extend([("streamName", json!({ "S": stream })), ("shardId", json!({ "S": shard }))]);
+    }
+    attributes
 }
 
 fn lease(key: &str, stored: &Stored) -> Option<Lease> {
@@ -99,6 +131,8 @@ fn lease(key: &str, stored: &Stored) -> Option<Lease> {
         checkpoint: Scalar,
         lease_counter: Option<Scalar>,
         ending_hash_key: Option<Scalar>,
+        /// Not a `Scalar`, so that a lease with a null owner is still a lease.
+        lease_owner: Option<serde_json::Value>,
     }
     let (prefix, shard) = split_key(key)?;
     let attributes: Attributes = serde_json::from_str(&stored.json).ok()?;
@@ -108,5 +142,6 @@ fn lease(key: &str, stored: &Stored) -> Option<Lease> {
         checkpoint: attributes.checkpoint.text,
         counter: attributes.lease_counter.map(|counter| counter.text),
         range_end: attributes.ending_hash_key.map(|key| key.text),
+        owner: attributes.lease_owner.and_then(|owner| Some(owner["S"].as_str()?.to_owned())),
     })
 }

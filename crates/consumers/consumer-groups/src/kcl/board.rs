@@ -1,6 +1,6 @@
 //! The sums of the reports, by application and shard. Pure.
 //!
-//! Holds: there are at most [`ROWS_MAX`] rows, and a row ends [`ROW_AGE_MAX`] after its last report.
+//! Holds: there are at most [`ROWS_MAX`] rows and as many workers, and each ends [`ROW_AGE_MAX`] after its last report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,6 +66,9 @@ struct Row {
 #[derive(Default)]
 pub(super) struct Board {
     rows: BTreeMap<KclSubject, Row>,
+    /// When each worker last reported that it holds leases, by its identifier and its application. Such a report is no row,
+    /// because a worker renews its leases even while its record processors hang.
+    workers: BTreeMap<(String, String), Instant>,
     swept: Option<Instant>,
     dropped: u64,
 }
@@ -77,6 +80,10 @@ impl Board {
             self.sweep(now);
         }
         for report in reports {
+            if !report.worker.is_empty() {
+                self.add_worker(report, now);
+                continue;
+            }
             let (application, stream) = (report.application.clone(), report.stream.clone());
             let subject = KclSubject { application, stream, shard: report.shard.map(ShardId) };
             let is_too_long = subject.application.len().max(subject.stream.len()) > NAME_BYTES_MAX;
@@ -92,7 +99,24 @@ impl Board {
         }
     }
 
+    fn add_worker(&mut self, KclReport { application, worker, .. }: &KclReport, now: Instant) {
+        let key = (worker.clone(), application.clone());
+        let is_too_long = application.len().max(worker.len()) > NAME_BYTES_MAX;
+        if is_too_long || self.workers.len() >= ROWS_MAX && !self.workers.contains_key(&key) {
+            self.dropped += 1;
+            return;
+        }
+        self.workers.insert(key, now);
+    }
+
+    /// The applications that have a worker with this identifier.
+    pub(super) fn applications_of(&self, worker: &str) -> Vec<String> {
+        let from = self.workers.range((worker.to_owned(), String::new())..);
+        from.take_while(|((own, _), _)| own == worker).map(|((_, application), _)| application.clone()).collect()
+    }
+
     fn sweep(&mut self, now: Instant) {
+        self.workers.retain(|_, reported| now < *reported + ROW_AGE_MAX);
         self.rows.retain(|_, row| now < row.reported + ROW_AGE_MAX);
         self.swept = Some(now);
     }
@@ -131,13 +155,14 @@ impl Board {
         self.dropped
     }
 
-    /// One report for each row.
+    /// One report for each row and each worker.
     pub(super) fn into_reports(self) -> Vec<KclReport> {
         let report = |(KclSubject { application, stream, shard }, Row { lag, records, failures, .. })| {
             let (shard, millis_behind) = (shard.map(|shard| shard.0), lag.map(|(millis, _)| millis));
-            KclReport { application, stream, shard, millis_behind, records, failures }
+            KclReport { application, stream, shard, millis_behind, records, failures, worker: String::new() }
         };
-        self.rows.into_iter().map(report).collect()
+        let of_worker = |(worker, application)| KclReport { application, worker, ..KclReport::default() };
+        self.rows.into_iter().map(report).chain(self.workers.into_keys().map(of_worker)).collect()
     }
 }
 
@@ -170,6 +195,15 @@ mod tests {
         assert_eq!((board.rows.len(), board.dropped(), board.progress(start)[0].1.records), (ROWS_MAX, 1, 2));
         board.add(&[report(ROWS_MAX, None, 1)], start + ROW_AGE_MAX);
         assert_eq!((board.rows.len(), board.dropped()), (1, 1));
+    }
+
+    #[test]
+    fn a_worker_is_passed_on_but_is_no_sign_of_progress() {
+        let (mut here, mut there, now) = (Board::default(), Board::default(), Instant::now());
+        here.add(&[KclReport { worker: "host-1".to_owned(), ..report(0, None, 0) }], now);
+        there.add(&here.into_reports(), now);
+        assert_eq!(there.applications_of("host-1"), ["billing"]);
+        assert!(there.applications_of("host").is_empty() && there.progress(now).is_empty());
     }
 
     proptest! {

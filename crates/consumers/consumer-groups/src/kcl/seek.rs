@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use serde_json::{Value as Json, json};
-use thalweg_catalog::{GroupStart, Shard, Stream};
-use thalweg_client::internal::LeaseTable;
+use thalweg_catalog::{GroupStart, Stream};
+use thalweg_client::internal::{LeaseTable, lease_attributes};
 use thalweg_client::tables::limits::TRANSACTION_ITEMS_MAX;
 use thalweg_client::tables::{Operation, TableError};
 use thalweg_proto::convert::stream_name;
@@ -191,7 +191,7 @@ fn write(stream: &Stream, application: &KclCheckpoints, shard: ShardId, checkpoi
     });
     let Some((shard, checkpoint)) = stream.shards.get(shard).zip(checkpoint) else { return json!({ "Delete": write }) };
     let mut assignments = Vec::new();
-    for (name, value) in attributes(&application.prefix, shard, checkpoint) {
+    for (name, value) in lease_attributes(&application.prefix, shard.id, shard.range, &shard.parents, checkpoint) {
         assignments.push(format!("{name} = :{name}"));
         write["ExpressionAttributeValues"][format!(":{name}")] = value;
     }
@@ -202,23 +202,4 @@ fn write(stream: &Stream, application: &KclCheckpoints, shard: ShardId, checkpoi
         assignments.join(", ")
     ));
     json!({ "Update": write })
-}
-
-/// All that the KCL needs in a new lease, except its key and its counter.
-fn attributes(prefix: &str, shard: &Shard, checkpoint: &str) -> Vec<(&'static str, Json)> {
-    let mut attributes = vec![
-        ("checkpoint", json!({ "S": checkpoint })),
-        ("checkpointSubSequenceNumber", json!({ "N": "0" })),
-        ("ownerSwitchesSinceCheckpoint", json!({ "N": "0" })),
-        ("startingHashKey", json!({ "S": shard.range.start().to_string() })),
-        ("endingHashKey", json!({ "S": shard.range.end().to_string() })),
-    ];
-    if !shard.parents.is_empty() {
-        attributes
-            .push(("parentShardId", json!({ "SS": Vec::from_iter(shard.parents.iter().map(ShardId::to_string)) })));
-    }
-    if let Some(stream) = prefix.strip_suffix(':') {
-        attributes.extend([("streamName", json!({ "S": stream })), ("shardId", json!({ "S": shard.id.to_string() }))]);
-    }
-    attributes
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_catalog::Stream;
 use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_proto::convert::stream_name;
@@ -17,6 +18,8 @@ use thalweg_types::UnixMillis;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::namespaces::Namespaces;
+use super::survey::Found;
 use super::{KclCheckpoints, KclLeases, KclProgress, KclReports, KclSubject, KclSurvey};
 use crate::context::{Context, Parts};
 
@@ -38,12 +41,15 @@ pub struct KclReader {
     pub reported_lag_ms: u64,
     /// Whether it has not run since the cluster began to track workers.
     pub is_abandoned: bool,
+    /// Whether no metrics of its leases are known, so that an idle application looks like one that hangs.
+    pub lacks_metrics: bool,
 }
 
 /// Answers operators and other nodes.
 pub struct KclApi {
     pub(super) context: Arc<Context>,
     reports: Arc<KclReports>,
+    namespaces: Mutex<Namespaces>,
     /// The checkpoints.
     pub leases: Arc<KclLeases>,
 }
@@ -56,17 +62,19 @@ pub fn kcl_service(api: Arc<KclApi>) -> KclServiceServer<KclApi> {
 impl KclApi {
     /// Answers from these reports and leases.
     pub fn new(parts: Parts, reports: Arc<KclReports>, leases: Arc<KclLeases>) -> KclApi {
-        KclApi { context: Context::new(parts), reports, leases }
+        KclApi { context: Context::new(parts), reports, namespaces: Mutex::default(), leases }
     }
 
     /// The applications that read a stream, in the order of their names.
     pub fn readers(&self, stream: &Stream, survey: &KclSurvey, permit: &CallerPermit) -> Vec<KclReader> {
         let found = survey.found_in(stream.id);
         let mut reports: BTreeMap<String, Vec<Row>> = found.keys().map(|name| (name.to_string(), Vec::new())).collect();
-        let is_known = |name: &str| found.contains_key(name) || stream.consumers.contains_key(name);
+        let tables = self.tables_by_namespace(&found, stream, survey);
+        let is_known = |name: &str| tables.contains_key(name) || stream.consumers.contains_key(name);
         let rows = self.reports.board.lock().of_readers(Instant::now(), stream.name.local(), is_known);
         for row in rows {
-            reports.entry(row.0.application.clone()).or_default().push(row);
+            let name = tables.get(&row.0.application).map_or(row.0.application.as_str(), |table| table);
+            reports.entry(name.to_owned()).or_default().push(row);
         }
         let now = self.context.parts.node.clock.now();
         let reader = |(name, mut rows): (String, Vec<Row>)| {
@@ -87,6 +95,23 @@ impl KclApi {
             }
         };
         reports.into_iter().filter_map(reader).collect()
+    }
+
+    /// The lease tables of a stream, by the namespaces of their metrics. A namespace of another team is never used, because
+    /// its reports would show in this stream's readers.
+    fn tables_by_namespace<'s>(
+        &self,
+        found: &BTreeMap<&'s str, &Found>,
+        stream: &Stream,
+        survey: &KclSurvey,
+    ) -> BTreeMap<String, &'s str> {
+        let applications_of = |worker: &str| self.reports.board.lock().applications_of(worker);
+        let by_namespace = found.iter().map(|(table, found)| {
+            let namespace = self.namespaces.lock().find(&found.checkpoints, survey, applications_of);
+            let is_allowed = namespace == *table || (self.leases.may_read)(&namespace, &stream.name);
+            (if is_allowed { namespace } else { (*table).to_owned() }, *table)
+        });
+        by_namespace.collect()
     }
 }
 
@@ -119,8 +144,9 @@ fn with_leases(checkpoints: &KclCheckpoints, rows: &[Row], stream: &Stream, now:
             reported_lag_ms = reported_lag_ms.max(lag_ms);
         }
     }
+    let lacks_metrics = !rows.iter().any(|(subject, _)| subject.shard.is_some());
     let is_abandoned = table.activity.is_none() && rows.is_empty();
-    KclReader { application, positions: Some(positions), reported_lag_ms, is_abandoned }
+    KclReader { application, positions: Some(positions), reported_lag_ms, is_abandoned, lacks_metrics }
 }
 
 #[tonic::async_trait]

@@ -54,6 +54,19 @@ pub struct KclSurvey {
 }
 
 impl KclSurvey {
+    #[cfg(test)]
+    pub(super) fn of(all: impl Iterator<Item = KclCheckpoints>) -> KclSurvey {
+        let found = all.map(|checkpoints| {
+            let key = (checkpoints.table.name.clone(), checkpoints.prefix.clone());
+            (key, Found { checkpoints, streams: Vec::new(), is_confirmed: false, searched: None })
+        });
+        KclSurvey { found: found.collect(), ..KclSurvey::default() }
+    }
+
+    pub(super) fn has_table(&self, name: &str) -> bool {
+        self.found.range((name.to_owned(), String::new())..).next().is_some_and(|((table, _), _)| table == name)
+    }
+
     /// The applications of a stream, by name.
     pub(super) fn found_in(&self, stream: StreamId) -> BTreeMap<&str, &Found> {
         let own = self.found.iter().filter(|(_, found)| found.streams == [stream]);

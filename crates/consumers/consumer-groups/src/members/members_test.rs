@@ -29,6 +29,7 @@ fn report(member: &str, began_ms: u64, held: &[u32]) -> Report {
         one_process: false,
         oldest_unacked_ms: 0,
         stalled_ms: None,
+        waits: None,
         node_address: String::new(),
         problem: String::new(),
     }

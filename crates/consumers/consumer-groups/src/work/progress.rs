@@ -250,9 +250,19 @@ impl Progress {
         now.duration_since(self.last_progress.map_or(next.at, |(_, at)| at.max(next.at)))
     }
 
-    /// The age of the oldest unacknowledged record. A fast client has none between two pages of a backlog.
+    /// Notes that the client has paused the shard, so that the time until `now` does not count as a stall.
+    pub(super) fn note_pause(&mut self, now: Instant) {
+        self.last_progress = Some((self.acknowledged, now));
+    }
+
+    /// The age of the oldest unacknowledged record.
+    pub(super) fn unacked_age_ms(&self, now_ms: u64) -> Option<u64> {
+        self.unacked.front().map(|oldest| now_ms.saturating_sub(oldest.delivery.arrived_ms))
+    }
+
+    /// How far the client is behind. A fast client has no unacknowledged record between two pages of a backlog.
     pub(super) fn lag_ms(&self, now_ms: u64) -> u64 {
-        self.unacked.front().map_or(self.page_lag_ms, |oldest| now_ms.saturating_sub(oldest.delivery.arrived_ms))
+        self.unacked_age_ms(now_ms).unwrap_or(self.page_lag_ms)
     }
 
     pub(super) fn unacked_bytes(&self) -> u64 {

@@ -32,6 +32,7 @@ use super::checkpoint::{LeaseEnd, REVOKE_TIMEOUT};
 use super::lease::Lease;
 use super::outbox::{Outbox, Responses};
 use super::progress::Stop;
+use super::waits::{ChosenWaits, Unacknowledged};
 use crate::context::{ConsumerGroupImage, Context};
 use crate::kafka::check_protocol;
 use crate::service::of_application;
@@ -125,6 +126,7 @@ async fn join(
         finished: BTreeSet::new(),
         outages: Outages::over_after(OUTAGE_OVER_AFTER).reported_after(OUTAGE_REPORT_AFTER),
         heard_at: None,
+        chosen_waits: ChosenWaits::default(),
         advising: FuturesUnordered::new(),
         report_at: Instant::now(),
         is_ending: false,
@@ -172,6 +174,7 @@ struct MemberSession {
     outages: Outages<ShardId>,
     /// When the client last answered a heartbeat.
     heard_at: Option<Instant>,
+    chosen_waits: ChosenWaits,
     /// The report on its way, if there is one.
     advising: FuturesUnordered<BoxFuture<'static, Result<AdviseResponse, CallError>>>,
     report_at: Instant,
@@ -371,8 +374,9 @@ impl MemberSession {
                 }
                 Ok(())
             }
-            Some(Heartbeat(_)) => {
+            Some(Heartbeat(heartbeat)) => {
                 self.heard_at = Some(Instant::now());
+                self.chosen_waits = ChosenWaits::of(heartbeat, |lease| self.leases.contains_key(lease));
                 Ok(())
             }
             Some(Joined(_)) => Err(invalid("`join` is allowed only as the first message of a call")),
@@ -398,6 +402,7 @@ impl MemberSession {
             lag_ms: self.leases.values().map(|lease| lease.progress.lock().lag_ms(now_ms)).max().unwrap_or(0),
             unacked_bytes: self.leases.values().map(|lease| lease.progress.lock().unacked_bytes()).sum(),
             node_address: self.context.parts.address.clone(),
+            ..Heartbeat::default()
         }
     }
 
@@ -411,11 +416,23 @@ impl MemberSession {
     /// Tells the adviser of the member. `None` while the stream has no open shard.
     fn report(&self, state: MemberState) -> Option<BoxFuture<'static, Result<AdviseResponse, CallError>>> {
         let now = Instant::now();
-        let waiting = |lease: &Arc<Lease>| (lease.progress.lock().stalled(now), lease.shard.0);
+        let now_ms = self.context.parts.node.clock.now().0;
+        let waiting = |lease: &Arc<Lease>| {
+            let mut progress = lease.progress.lock();
+            if self.chosen_waits.is_paused(lease.id) {
+                progress.note_pause(now);
+            }
+            (progress.stalled(now), lease.shard.0)
+        };
+        let unacknowledged = self.leases.values().filter_map(|lease| {
+            let age_ms = lease.progress.lock().unacked_age_ms(now_ms)?;
+            Some(Unacknowledged { lease: lease.id, shard: lease.shard, age_ms })
+        });
         let mut held: Vec<(Duration, u32)> = self.leases.values().map(waiting).collect();
         // A shard with a record that takes long would be delivered to its next member while this one still handles it.
         held.sort_by_key(|(unacked, _)| std::cmp::Reverse(*unacked));
         let oldest_unacked = self.leases.values().map(|lease| lease.progress.lock().oldest_unacked(now)).max();
+        let stalled = held.first().map_or(Duration::ZERO, |(stalled, _)| *stalled);
         let request = AdviseRequest {
             adviser_shard: Some(self.image.shard_ref(self.image.adviser_shard()?)),
             group: Some(self.image.group_ref()),
@@ -427,7 +444,8 @@ impl MemberSession {
             finished_shards: self.finished.iter().map(|shard| shard.0).collect(),
             state: state.into(),
             oldest_unacked_ms: oldest_unacked.unwrap_or_default().as_millis() as u64,
-            stalled_ms: Some(held.first().map_or(0, |(stalled, _)| stalled.as_millis() as u64)),
+            stalled_ms: Some(stalled.saturating_sub(self.chosen_waits.batch_wait()).as_millis() as u64),
+            waits: Some(self.chosen_waits.report(unacknowledged)),
             address: self.context.parts.address.clone(),
             one_process: self.join.one_process,
             revision: self.image.revision,

@@ -81,12 +81,14 @@ impl Replica {
         let Some(((visible, undone, has_more), tally)) = places.zip(self.queue_tally(group, open_shards)) else {
             return Ok(None);
         };
+        let oldest_held_ms = self.state().with(|state| state.queues().get(group.generation)?.oldest_held_ms(now));
         let (oldest_arrived_ms, problem) = self.arrived_ms(visible).await?;
         Ok(Some(ReaderFacts {
             waiting: Some(CursorLag { records: tally.visible, has_more, oldest_arrived_ms, bytes: 0 }),
             oldest_undone_ms: if undone == visible { oldest_arrived_ms } else { self.arrived_ms(undone).await?.0 },
             problem: self.key_problem(visible, Batches::Appended).await.unwrap_or(problem),
             in_flight: tally.in_flight,
+            oldest_held_ms: oldest_held_ms.unwrap_or(0),
             dead_letters: tally.visible_dead_letters + tally.in_flight_dead_letters,
             full_shards: tally.is_full.into(),
             ..ReaderFacts::default()

@@ -138,6 +138,13 @@ impl QueueState {
         &self.by_visibility[usize::from(dead_letters)]
     }
 
+    /// When a worker received the oldest record that it still holds. A record that waits for a retry is hidden too, but its
+    /// worker has answered.
+    pub(crate) fn oldest_held_ms(&self, now: UnixMillis) -> Option<u64> {
+        let is_held = |record: &&OpenRecord| !record.is_dead && record.unanswered > 0 && record.hidden_until > now.0;
+        self.open.values().filter(is_held).map(|record| record.received).min()
+    }
+
     /// The first place whose record is neither done nor a dead letter.
     pub(crate) fn first_undone(&self) -> Place {
         self.open.iter().find(|(_, record)| !record.is_dead).map_or(self.next, |(place, _)| *place)

@@ -11,6 +11,7 @@ import software.amazon.kinesis.common.InitialPositionInStream;
 import software.amazon.kinesis.common.InitialPositionInStreamExtended;
 import software.amazon.kinesis.common.KinesisClientUtil;
 import software.amazon.kinesis.coordinator.Scheduler;
+import software.amazon.kinesis.metrics.MetricsLevel;
 import software.amazon.kinesis.processor.SingleStreamTracker;
 import software.amazon.kinesis.retrieval.polling.PollingConfig;
 
@@ -37,14 +38,17 @@ public final class Worker {
         var start = InitialPositionInStreamExtended.newInitialPosition(InitialPositionInStream.TRIM_HORIZON);
         var configs = new ConfigsBuilder(new SingleStreamTracker(stream, start), arguments[0],
             kinesis, dynamo, cloudWatch, name, () -> new Processor(name, file));
+        if (options.contains("own-table")) configs.tableName(arguments[0] + "-leases");
         // By default an application begins to read after a minute, and each generation of shards takes 20 s.
         var leases = configs.leaseManagementConfig().shardSyncIntervalMillis(1_000).failoverTimeMillis(5_000);
         var coordinator = configs.coordinatorConfig().parentShardPollIntervalMillis(500);
         Tuning.apply(leases, coordinator, options);
         var retrieval = configs.retrievalConfig();
         if (options.contains("polling")) retrieval.retrievalSpecificConfig(new PollingConfig(stream, kinesis));
+        var metrics = configs.metricsConfig();
+        if (options.contains("no-metrics")) metrics.metricsLevel(MetricsLevel.NONE);
         var scheduler = new Scheduler(configs.checkpointConfig(), coordinator, leases, configs.lifecycleConfig(),
-            configs.metricsConfig(), configs.processorConfig(), retrieval);
+            metrics, configs.processorConfig(), retrieval);
         new Thread(scheduler).start();
 
         System.in.transferTo(OutputStream.nullOutputStream());
