@@ -18,10 +18,14 @@ PYTHON = [sys.executable, Path(__file__).parent / "clients/python.py"]
 CLIENTS = ("java", "confluent-kafka", "kcat", "franz-go", "sarama", "kafkajs", "kafka-python")
 # These send the request versions of a broker release without asking.
 PINNED = ("sarama@2.4.0", "sarama@3.6.0", "franz-go@2.8.0", "franz-go@4.0.0")
+# The modules that kafka-python uses if they are installed.
+OPTIONAL_CODECS = ("lz4", "lz4f", "lz4framed", "snappy", "zstandard")
 
 
-def java(main, settings=None, project="java"):
-    classes = f"{BUILT / project}:{(BUILT / project / 'libraries').read_text()}"
+def java(main, settings=None, project="java", only=""):
+    """With `only`, the class path contains just the libraries whose file names begin with one of these prefixes."""
+    libraries = (BUILT / project / "libraries").read_text().split(":")
+    classes = ":".join([str(BUILT / project), *(path for path in libraries if Path(path).name.startswith(only))])
     quick = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m"]
     # For SASL the client looks up the name of a node's address. With this file, it asks no name server.
     properties = ["-Djdk.net.hosts.file=/etc/hosts", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
@@ -52,6 +56,16 @@ def client(name, *words):
             return [BUILT / "go/client", name, *words]
         case _:
             return [*PYTHON, name, *words]
+
+
+def minimal_client(name, *words):
+    """The client `java` or `kafka-python` without the libraries for LZ4, Snappy and Zstandard."""
+    if name == "java":
+        return [*java("Client", only=("kafka-clients-", "slf4j-")), *words]
+    # `import` fails for a module whose entry is None, whatever else the environment contains.
+    hide = f"import runpy, sys; sys.modules.update(dict.fromkeys({OPTIONAL_CODECS}))"
+    run = "runpy.run_path(sys.argv.pop(1), run_name='__main__')"
+    return [sys.executable, "-c", f"{hide}; {run}", PYTHON[1], name, *words]
 
 
 def attempt(command, given=""):

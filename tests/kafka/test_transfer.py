@@ -14,7 +14,7 @@ from confluent_kafka.admin import NewTopic
 
 from brokers import Brokers, Topic, grouped, record_of, refusal, take, texts
 from cluster import eventually
-from programs import CLIENTS, client, java, output
+from programs import CLIENTS, attempt, client, java, minimal_client, output
 
 RECOVERY_SECONDS = 15
 
@@ -54,10 +54,47 @@ def test_a_client_decodes_what_it_fetches(cluster, name):
     assert printed(client(name, "read", cluster.servers, topic.name, topic.name, "1000")) == written
 
 
-def fetched_share(cluster, rack=""):
-    """The bytes that librdkafka receives per byte of JSON."""
+@pytest.mark.parametrize("writer", ["none", "zstd", "native"])
+@pytest.mark.parametrize("name", ["java", "kafka-python"])
+def test_a_client_without_optional_codecs_reads_every_topic(cluster, name, writer):
+    topic = Topic(cluster, 1).create(shards=1)
+    records = orders(50)
+    if writer == "native":
+        cluster.put(topic.name, records)
+    else:
+        topic.write(records, {"compression.type": writer})
+    read = printed(minimal_client(name, "read", cluster.servers, topic.name, topic.name, "50"))
+    assert sorted(read) == sorted(records)
+
+
+def java_share(cluster, codec):
+    """The bytes that Java receives per byte of JSON, if the producer has used this codec."""
+    topic = Topic(cluster, 1).create(shards=1)
+    written = topic.write(orders(3_000), {"compression.type": codec})
+    *read, received = output(client("java", "measure", cluster.servers, topic.name, topic.name, "3000")).splitlines()
+    assert [tuple(line.split("\t")[2:]) for line in read] == texts(written)
+    return float(received) / sum(len(record.value) for record in written)
+
+
+def test_java_receives_compressed_records_only_if_their_producer_compressed_them(cluster):
+    assert java_share(cluster, "none") > 1
+    assert java_share(cluster, "zstd") < 1 / 3
+
+
+def test_the_operator_can_compress_uncompressed_topics_for_java_with_lz4(tmp_path):
+    with closing(Zones(tmp_path, 1, kafka_fetch_compression="always")) as node:
+        assert java_share(node, "none") < 1 / 3
+        topic = Topic(node, 1).create(shards=1)
+        topic.write(orders(50))
+        refused = attempt(minimal_client("java", "read", node.servers, topic.name, topic.name, "50"))
+        assert refused.returncode != 0
+        assert "net/jpountz" in refused.stderr
+
+
+def fetched_share(cluster, rack="", codec="zstd"):
+    """The bytes that librdkafka receives per byte of JSON, if the producer has used this codec."""
     topic = Topic(cluster, settings={"client.rack": rack}).create()
-    written = topic.write(orders(3_000))
+    written = topic.write(orders(3_000), {"compression.type": codec})
     reports = []
     with topic.consumer(settings={"statistics.interval.ms": 50, "stats_cb": reports.append}) as consumer:
         consumer.assign(topic.each_partition())
@@ -73,7 +110,7 @@ def test_json_arrives_compressed_unless_it_stays_in_its_zone(zones):
 
 def test_the_operator_can_choose_a_stronger_codec_for_all_consumers(tmp_path):
     with closing(Zones(tmp_path, 1, kafka_fetch_compression="zstd")) as node:
-        assert fetched_share(node, "zone-1") < 1 / 6
+        assert fetched_share(node, "zone-1", codec="none") < 1 / 6
 
 
 def test_a_zone_without_nodes_is_logged_once(tmp_path):

@@ -12,7 +12,10 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Kafka's own client, with the commands of programs.py. A property {@code kafka.NAME} is a further setting. */
+/**
+ * Kafka's own client, with the commands of programs.py. A property {@code kafka.NAME} is a further setting. The command
+ * {@code measure} is {@code read} with a last line that contains the number of bytes received.
+ */
 final class Client {
     private static final String PREFIX = "kafka.";
 
@@ -27,7 +30,7 @@ final class Client {
             write(settings, arguments[2]);
         } else {
             settings.putAll(Map.of("group.id", arguments[3], "auto.offset.reset", "earliest"));
-            read(settings, arguments[2], Integer.parseInt(arguments[4]));
+            read(settings, arguments[2], Integer.parseInt(arguments[4]), arguments[0].equals("measure"));
         }
     }
 
@@ -45,7 +48,7 @@ final class Client {
         }
     }
 
-    private static void read(Map<String, Object> settings, String topic, int count) {
+    private static void read(Map<String, Object> settings, String topic, int count, boolean measures) {
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic));
             while (count > 0) {
@@ -54,6 +57,13 @@ final class Client {
                             "%d\t%d\t%s\t%s%n", record.partition(), record.offset(), record.key(), record.value());
                     count--;
                 }
+            }
+            if (measures) {
+                consumer.metrics().forEach((name, metric) -> {
+                    if (name.group().equals("consumer-metrics") && name.name().equals("incoming-byte-total")) {
+                        System.out.println(metric.metricValue());
+                    }
+                });
             }
         }
     }
