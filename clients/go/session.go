@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"math"
 	"time"
 
 	"thalweg/internal/thalwegv1"
@@ -173,7 +174,7 @@ func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 	}
 	if s.isHeartbeatDue {
 		s.isHeartbeatDue = false
-		heartbeat := &thalwegv1.WorkRequest_Heartbeat{Heartbeat: &thalwegv1.Heartbeat{}}
+		heartbeat := &thalwegv1.WorkRequest_Heartbeat{Heartbeat: s.heartbeat()}
 		messages = append(messages, &thalwegv1.WorkRequest{What: heartbeat})
 	}
 	s.acked, s.ackedBytes, s.releases = nil, 0, nil
@@ -182,6 +183,18 @@ func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 	default:
 	}
 	return messages, s.isLeaving
+}
+
+// heartbeat reports the waits that the program has chosen, so that the group does not count as late because of them.
+func (s *session) heartbeat() *thalwegv1.Heartbeat {
+	waitMs := math.Ceil(float64(s.inbox.batchWait) / float64(time.Millisecond))
+	heartbeat := &thalwegv1.Heartbeat{BatchWaitMs: uint64(waitMs)}
+	for id, of := range s.leases {
+		if s.inbox.control.isPaused(of.lineage) {
+			heartbeat.PausedLeases = append(heartbeat.PausedLeases, id)
+		}
+	}
+	return heartbeat
 }
 
 // leave lets the call end when all messages are sent.

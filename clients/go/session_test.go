@@ -1,7 +1,9 @@
 package thalweg
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"thalweg/internal/thalwegv1"
 )
@@ -16,4 +18,34 @@ func TestAHeartbeatIsAnsweredOnce(t *testing.T) {
 	if len(session.due) != 1 || len(first) != 1 || first[0].GetHeartbeat() == nil || len(second) != 0 {
 		t.Fatal(first, second)
 	}
+}
+
+func TestAHeartbeatReportsTheBatchWaitAndThePausedLeases(t *testing.T) {
+	inbox := newInbox(false)
+	inbox.batchWait = 1500 * time.Microsecond
+	session := inbox.begin()
+	receive := func(message *workMessage) {
+		if err := session.receive(message); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, leased := range []*thalwegv1.Leased{{Lease: 7, Shard: 1}, {Lease: 8, Shard: 2, Ancestors: []uint32{0}}} {
+		receive(&workMessage{response: thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Leased{Leased: leased}}})
+	}
+	expectPaused := func(leases ...uint64) {
+		t.Helper()
+		receive(&workMessage{response: thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Heartbeat{}}})
+		messages, _ := session.take()
+		heartbeat := messages[0].GetHeartbeat()
+		slices.Sort(heartbeat.GetPausedLeases())
+		if heartbeat.GetBatchWaitMs() != 2 || !slices.Equal(heartbeat.GetPausedLeases(), leases) {
+			t.Fatal(heartbeat)
+		}
+	}
+
+	expectPaused()
+	inbox.control.Pause(0)
+	expectPaused(8)
+	inbox.control.Pause()
+	expectPaused(7, 8)
 }

@@ -11,6 +11,7 @@ from thalweg._http2 import Sending
 from thalweg._pace import PAUSE_SECONDS, Pace
 from thalweg._proto.groups_pb2 import Batch, Heartbeat, Join, Leased, Revoking, WorkRecord, WorkRequest, WorkResponse
 from thalweg._session import Record, Session
+from thalweg._shards import Shards
 
 
 def session_with(keys: str) -> Session:
@@ -166,3 +167,23 @@ def test_a_heartbeat_is_answered_while_a_record_is_handled() -> None:
     take(session)
     session.receive(WorkResponse(heartbeat=Heartbeat()))
     assert sent(session) == [WorkRequest(heartbeat=Heartbeat())]
+
+
+def test_a_heartbeat_reports_the_batch_wait_and_the_paused_leases() -> None:
+    # The first event of each lease is still pending, which is not a pause.
+    shards = Shards(has_listener=True)
+    session = Session(Join(), threading.RLock(), lambda: None, by_key=False, shards=shards)
+    session.next_request()
+    session.receive(WorkResponse(leased=Leased(lease=7, shard=1)))
+    session.receive(WorkResponse(leased=Leased(lease=8, shard=2, ancestors=[0])))
+
+    def answer() -> Heartbeat:
+        session.receive(WorkResponse(heartbeat=Heartbeat()))
+        return session.next_request().heartbeat
+
+    shards.max_wait = 0.0015
+    assert answer() == Heartbeat(batch_wait_ms=2)
+    shards.set_paused((0,), is_paused=True)
+    assert answer().paused_leases == [8]
+    shards.set_paused((), is_paused=True)
+    assert answer().paused_leases == [7, 8]

@@ -5,10 +5,11 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 
 import { Cluster, Worker } from "../src/index.js";
-import type { WorkRecord, WorkRequest, WorkResponse } from "../src/proto/thalweg/v1/groups.js";
+import { Heartbeat, type WorkRecord, type WorkRequest, type WorkResponse } from "../src/proto/thalweg/v1/groups.js";
 import { Lanes } from "../src/worker/lanes.js";
 import type { Order } from "../src/worker/order.js";
 import { type Delivery, Session } from "../src/worker/session.js";
+import { Shards } from "../src/worker/shards.js";
 
 type What = NonNullable<WorkResponse["what"]>;
 
@@ -223,9 +224,28 @@ test("a closed worker leaves no listener on its signal", async () => {
 
 test("a heartbeat is answered once", () => {
   const scene = new Scene("shard");
-  scene.receive({ $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } });
-  assert.deepEqual(scene.session.takeRequests(), [
-    { what: { $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } } },
-  ]);
+  scene.receive({ $case: "heartbeat", value: Heartbeat.create() });
+  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: Heartbeat.create() } }]);
   assert.deepEqual(scene.session.takeRequests(), []);
+});
+
+test("a heartbeat reports the batch wait and the paused leases", () => {
+  // The first event of each lease is still pending, which is not a pause.
+  const shards = new Shards(undefined, () => undefined);
+  const scene = new Scene("shard");
+  scene.session = new Session(scene.lanes, () => undefined, shards);
+  scene.lease(7n, 1);
+  scene.receive({ $case: "leased", value: { lease: 8n, shard: 2, token: 1n, position: "", ancestors: [0] } });
+  const assertPaused = (...pausedLeases: bigint[]): void => {
+    scene.receive({ $case: "heartbeat", value: Heartbeat.create() });
+    const value = Heartbeat.create({ batchWaitMs: 2n, pausedLeases });
+    assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value } }]);
+  };
+
+  shards.maxWaitMs = 1.5;
+  assertPaused();
+  shards.setPaused([0], true);
+  assertPaused(8n);
+  shards.setPaused([], true);
+  assertPaused(7n, 8n);
 });

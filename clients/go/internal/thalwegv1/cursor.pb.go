@@ -1255,7 +1255,8 @@ type AdviseRequest struct {
 	// What keeps a member that is a node from its work; empty if nothing does.
 	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
 	// As in GroupMember.
-	StalledMs     *uint64 `protobuf:"varint,15,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
+	StalledMs     *uint64      `protobuf:"varint,15,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
+	Waits         *WorkerWaits `protobuf:"bytes,16,opt,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1393,6 +1394,13 @@ func (x *AdviseRequest) GetStalledMs() uint64 {
 		return *x.StalledMs
 	}
 	return 0
+}
+
+func (x *AdviseRequest) GetWaits() *WorkerWaits {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
 }
 
 type AdviseResponse struct {
@@ -1839,8 +1847,10 @@ type GroupMember struct {
 	// Only for a client of Kafka: its partitions of the stream, and the address from which it has joined.
 	Partitions []uint32 `protobuf:"varint,8,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Host       string   `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
-	// How long one of its shards has had unacknowledged records without any acknowledgement. Absent in earlier releases.
-	StalledMs     *uint64 `protobuf:"varint,10,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
+	// How long one of its shards has had unacknowledged records without any acknowledgement, apart from the waits that the
+	// member has chosen. Absent in earlier releases.
+	StalledMs     *uint64      `protobuf:"varint,10,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
+	Waits         *WorkerWaits `protobuf:"bytes,11,opt,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1945,6 +1955,85 @@ func (x *GroupMember) GetStalledMs() uint64 {
 	return 0
 }
 
+func (x *GroupMember) GetWaits() *WorkerWaits {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// Separates the waits that workers have chosen from those that make their group late. All times are in milliseconds.
+type WorkerWaits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long a worker lets a record wait for a fuller batch.
+	BatchWaitMs uint64 `protobuf:"varint,1,opt,name=batch_wait_ms,json=batchWaitMs,proto3" json:"batch_wait_ms,omitempty"`
+	// The paused shards that have unacknowledged records, and the age of the oldest of those records.
+	PausedShards []uint32 `protobuf:"varint,2,rep,packed,name=paused_shards,json=pausedShards,proto3" json:"paused_shards,omitempty"`
+	PausedLagMs  uint64   `protobuf:"varint,3,opt,name=paused_lag_ms,json=pausedLagMs,proto3" json:"paused_lag_ms,omitempty"`
+	// In the shards that are not paused, by how much the age of an unacknowledged record exceeds its worker's batch wait.
+	OverdueMs     uint64 `protobuf:"varint,4,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerWaits) Reset() {
+	*x = WorkerWaits{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerWaits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerWaits) ProtoMessage() {}
+
+func (x *WorkerWaits) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerWaits.ProtoReflect.Descriptor instead.
+func (*WorkerWaits) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *WorkerWaits) GetBatchWaitMs() uint64 {
+	if x != nil {
+		return x.BatchWaitMs
+	}
+	return 0
+}
+
+func (x *WorkerWaits) GetPausedShards() []uint32 {
+	if x != nil {
+		return x.PausedShards
+	}
+	return nil
+}
+
+func (x *WorkerWaits) GetPausedLagMs() uint64 {
+	if x != nil {
+		return x.PausedLagMs
+	}
+	return 0
+}
+
+func (x *WorkerWaits) GetOverdueMs() uint64 {
+	if x != nil {
+		return x.OverdueMs
+	}
+	return 0
+}
+
 var File_thalweg_v1_cursor_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_cursor_proto_rawDesc = "" +
@@ -2042,7 +2131,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bhas_more\x18\x02 \x01(\bR\ahasMore\x12*\n" +
 	"\x11oldest_arrived_ms\x18\x03 \x01(\x04R\x0foldestArrivedMs\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xb3\x04\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xe2\x04\n" +
 	"\rAdviseRequest\x129\n" +
 	"\radviser_shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\fadviserShard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x16\n" +
@@ -2063,7 +2152,8 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\brevision\x18\r \x01(\x04R\brevision\x12\x18\n" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x12\"\n" +
 	"\n" +
-	"stalled_ms\x18\x0f \x01(\x04H\x00R\tstalledMs\x88\x01\x01B\r\n" +
+	"stalled_ms\x18\x0f \x01(\x04H\x00R\tstalledMs\x88\x01\x01\x12-\n" +
+	"\x05waits\x18\x10 \x01(\v2\x17.thalweg.v1.WorkerWaitsR\x05waitsB\r\n" +
 	"\v_stalled_ms\"\xc0\x01\n" +
 	"\x0eAdviseResponse\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\x12\x1a\n" +
@@ -2090,7 +2180,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"streamName\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x17\n" +
-	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xd5\x02\n" +
+	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\x84\x03\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.thalweg.v1.MemberStateR\x05state\x12\x16\n" +
@@ -2105,8 +2195,15 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x04host\x18\t \x01(\tR\x04host\x12\"\n" +
 	"\n" +
 	"stalled_ms\x18\n" +
-	" \x01(\x04H\x00R\tstalledMs\x88\x01\x01B\r\n" +
-	"\v_stalled_ms*{\n" +
+	" \x01(\x04H\x00R\tstalledMs\x88\x01\x01\x12-\n" +
+	"\x05waits\x18\v \x01(\v2\x17.thalweg.v1.WorkerWaitsR\x05waitsB\r\n" +
+	"\v_stalled_ms\"\x99\x01\n" +
+	"\vWorkerWaits\x12\"\n" +
+	"\rbatch_wait_ms\x18\x01 \x01(\x04R\vbatchWaitMs\x12#\n" +
+	"\rpaused_shards\x18\x02 \x03(\rR\fpausedShards\x12\"\n" +
+	"\rpaused_lag_ms\x18\x03 \x01(\x04R\vpausedLagMs\x12\x1d\n" +
+	"\n" +
+	"overdue_ms\x18\x04 \x01(\x04R\toverdueMs*{\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_WORKING\x10\x01\x12\x1d\n" +
@@ -2138,7 +2235,7 @@ func file_thalweg_v1_cursor_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cursor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_thalweg_v1_cursor_proto_goTypes = []any{
 	(MemberState)(0),                   // 0: thalweg.v1.MemberState
 	(*GroupRef)(nil),                   // 1: thalweg.v1.GroupRef
@@ -2168,7 +2265,8 @@ var file_thalweg_v1_cursor_proto_goTypes = []any{
 	(*ListRefusedCommitsResponse)(nil), // 25: thalweg.v1.ListRefusedCommitsResponse
 	(*RefusedCommits)(nil),             // 26: thalweg.v1.RefusedCommits
 	(*GroupMember)(nil),                // 27: thalweg.v1.GroupMember
-	(*ShardRef)(nil),                   // 28: thalweg.v1.ShardRef
+	(*WorkerWaits)(nil),                // 28: thalweg.v1.WorkerWaits
+	(*ShardRef)(nil),                   // 29: thalweg.v1.ShardRef
 }
 var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	7,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
@@ -2178,57 +2276,59 @@ var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	4,  // 4: thalweg.v1.ReaderCounts.retried:type_name -> thalweg.v1.Tally
 	4,  // 5: thalweg.v1.ReaderCounts.dead:type_name -> thalweg.v1.Tally
 	4,  // 6: thalweg.v1.ReaderCounts.expired:type_name -> thalweg.v1.Tally
-	28, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
+	29, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 8: thalweg.v1.AddCountsRequest.group:type_name -> thalweg.v1.GroupRef
 	3,  // 9: thalweg.v1.AddCountsRequest.counts:type_name -> thalweg.v1.ReaderCounts
-	28, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	29, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 11: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	1,  // 12: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
 	2,  // 13: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	28, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	29, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 15: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	7,  // 16: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
 	3,  // 17: thalweg.v1.AdvanceCursorRequest.counts:type_name -> thalweg.v1.ReaderCounts
 	2,  // 18: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
 	10, // 19: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
 	11, // 20: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
-	28, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	29, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 22: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	2,  // 23: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
 	17, // 24: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
 	16, // 25: thalweg.v1.DescribeCursorResponse.partitions:type_name -> thalweg.v1.PartitionLag
-	28, // 26: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	29, // 26: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
 	1,  // 27: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
 	0,  // 28: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
-	28, // 29: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 30: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
-	27, // 31: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
-	21, // 32: thalweg.v1.ListKafkaMembersResponse.groups:type_name -> thalweg.v1.ListMembersResponse
-	26, // 33: thalweg.v1.ListRefusedCommitsResponse.refused:type_name -> thalweg.v1.RefusedCommits
-	0,  // 34: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
-	8,  // 35: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
-	10, // 36: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
-	12, // 37: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
-	14, // 38: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
-	5,  // 39: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
-	18, // 40: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
-	20, // 41: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
-	22, // 42: thalweg.v1.AdviserService.ListKafkaMembers:input_type -> thalweg.v1.ListKafkaMembersRequest
-	24, // 43: thalweg.v1.AdviserService.ListRefusedCommits:input_type -> thalweg.v1.ListRefusedCommitsRequest
-	9,  // 44: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
-	11, // 45: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
-	13, // 46: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
-	15, // 47: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
-	6,  // 48: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
-	19, // 49: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
-	21, // 50: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
-	23, // 51: thalweg.v1.AdviserService.ListKafkaMembers:output_type -> thalweg.v1.ListKafkaMembersResponse
-	25, // 52: thalweg.v1.AdviserService.ListRefusedCommits:output_type -> thalweg.v1.ListRefusedCommitsResponse
-	44, // [44:53] is the sub-list for method output_type
-	35, // [35:44] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	28, // 29: thalweg.v1.AdviseRequest.waits:type_name -> thalweg.v1.WorkerWaits
+	29, // 30: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 31: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
+	27, // 32: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
+	21, // 33: thalweg.v1.ListKafkaMembersResponse.groups:type_name -> thalweg.v1.ListMembersResponse
+	26, // 34: thalweg.v1.ListRefusedCommitsResponse.refused:type_name -> thalweg.v1.RefusedCommits
+	0,  // 35: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
+	28, // 36: thalweg.v1.GroupMember.waits:type_name -> thalweg.v1.WorkerWaits
+	8,  // 37: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
+	10, // 38: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
+	12, // 39: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
+	14, // 40: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
+	5,  // 41: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
+	18, // 42: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
+	20, // 43: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
+	22, // 44: thalweg.v1.AdviserService.ListKafkaMembers:input_type -> thalweg.v1.ListKafkaMembersRequest
+	24, // 45: thalweg.v1.AdviserService.ListRefusedCommits:input_type -> thalweg.v1.ListRefusedCommitsRequest
+	9,  // 46: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
+	11, // 47: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
+	13, // 48: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
+	15, // 49: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
+	6,  // 50: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
+	19, // 51: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
+	21, // 52: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
+	23, // 53: thalweg.v1.AdviserService.ListKafkaMembers:output_type -> thalweg.v1.ListKafkaMembersResponse
+	25, // 54: thalweg.v1.AdviserService.ListRefusedCommits:output_type -> thalweg.v1.ListRefusedCommitsResponse
+	46, // [46:55] is the sub-list for method output_type
+	37, // [37:46] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cursor_proto_init() }
@@ -2247,7 +2347,7 @@ func file_thalweg_v1_cursor_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cursor_proto_rawDesc), len(file_thalweg_v1_cursor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1430,7 +1430,7 @@ func (x *Join) GetFlushes() bool {
 }
 
 // Shows that its sender is alive, and keeps a proxy from ending the call as idle. After the first heartbeat, a client that
-// receives no byte for 3 s should continue on another node. Only nodes set the fields.
+// receives no byte for 3 s should continue on another node. Nodes set the first four fields, and members the others.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why records of this call are waiting, such as a shard without a quorum, a quota or a missing key. For logs and errors.
@@ -1438,8 +1438,12 @@ type Heartbeat struct {
 	// The lag of the shard that is furthest behind. For a member, that is the age of the oldest unacknowledged record.
 	LagMs uint64 `protobuf:"varint,2,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// Only for a member: how much of `max_unacked_bytes` is in use, and the advertised address of the node.
-	UnackedBytes  uint64 `protobuf:"varint,3,opt,name=unacked_bytes,json=unackedBytes,proto3" json:"unacked_bytes,omitempty"`
-	NodeAddress   string `protobuf:"bytes,4,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`
+	UnackedBytes uint64 `protobuf:"varint,3,opt,name=unacked_bytes,json=unackedBytes,proto3" json:"unacked_bytes,omitempty"`
+	NodeAddress  string `protobuf:"bytes,4,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`
+	// How long the member lets a record wait for a fuller batch. The group is not late because of such a wait.
+	BatchWaitMs uint64 `protobuf:"varint,5,opt,name=batch_wait_ms,json=batchWaitMs,proto3" json:"batch_wait_ms,omitempty"`
+	// The leases whose shards the member's program has paused.
+	PausedLeases  []uint64 `protobuf:"varint,6,rep,packed,name=paused_leases,json=pausedLeases,proto3" json:"paused_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1500,6 +1504,20 @@ func (x *Heartbeat) GetNodeAddress() string {
 		return x.NodeAddress
 	}
 	return ""
+}
+
+func (x *Heartbeat) GetBatchWaitMs() uint64 {
+	if x != nil {
+		return x.BatchWaitMs
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetPausedLeases() []uint64 {
+	if x != nil {
+		return x.PausedLeases
+	}
+	return nil
 }
 
 // No further records of the lease come before some are acknowledged, so the member should not wait for a fuller batch.
@@ -4496,12 +4514,14 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"heartbeats\x122\n" +
 	"\x15accepts_large_headers\x18\n" +
 	" \x01(\bR\x13acceptsLargeHeaders\x12\x18\n" +
-	"\aflushes\x18\v \x01(\bR\aflushes\"\x84\x01\n" +
+	"\aflushes\x18\v \x01(\bR\aflushes\"\xcd\x01\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x15\n" +
 	"\x06lag_ms\x18\x02 \x01(\x04R\x05lagMs\x12#\n" +
 	"\runacked_bytes\x18\x03 \x01(\x04R\funackedBytes\x12!\n" +
-	"\fnode_address\x18\x04 \x01(\tR\vnodeAddress\"?\n" +
+	"\fnode_address\x18\x04 \x01(\tR\vnodeAddress\x12\"\n" +
+	"\rbatch_wait_ms\x18\x05 \x01(\x04R\vbatchWaitMs\x12#\n" +
+	"\rpaused_leases\x18\x06 \x03(\x04R\fpausedLeases\"?\n" +
 	"\x05Flush\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12 \n" +
 	"\fis_shard_end\x18\x02 \x01(\bR\n" +

@@ -8,6 +8,7 @@ ended are not handed out.
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections import Counter, deque
@@ -185,8 +186,15 @@ class Session:
                 return WorkRequest(release=Release(lease=self._releases.pop(0)))
             if self._is_heartbeat_due:
                 self._is_heartbeat_due = False
-                return WorkRequest(heartbeat=Heartbeat())
+                return WorkRequest(heartbeat=self._heartbeat())
             return Sending.FINISHED if self._is_leaving else Sending.NONE_YET
+
+    def _heartbeat(self) -> Heartbeat:
+        """Reports the waits that the program has chosen, so that the group does not count as late because of them."""
+        return Heartbeat(
+            batch_wait_ms=math.ceil(self._shards.max_wait * 1000),
+            paused_leases=[number for number, lease in self._leases.items() if self._shards.is_paused(lease)],
+        )
 
     def receive(self, response: WorkResponse) -> None:
         """Notes a message of the node."""

@@ -48,11 +48,15 @@ class Shards:
         self._paused |= dict.fromkeys(shards, is_paused)
 
     def may_run(self, lease: Lease) -> bool:
-        """Whether handlers may get records of the lease. A shard without a setting has that of its nearest ancestor."""
+        """Whether handlers may get records of the lease."""
+        return lease.is_announced and not self.is_paused(lease)
+
+    def is_paused(self, lease: Lease) -> bool:
+        """A shard without a setting has that of its nearest ancestor."""
         if not self._paused:
-            return lease.is_announced and not self.are_all_paused
+            return self.are_all_paused
         settings = (self._paused[shard] for shard in (lease.shard, *lease.ancestors) if shard in self._paused)
-        return lease.is_announced and not next(settings, self.are_all_paused)
+        return next(settings, self.are_all_paused)
 
     def open(self, lease: Lease) -> None:
         """Queues the first event of a lease."""

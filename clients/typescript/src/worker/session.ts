@@ -122,7 +122,7 @@ export class Session {
     const releases = this.#releases.map((lease) => ({ $case: "release" as const, value: { lease } }));
     this.#acks = new Map();
     this.#releases = [];
-    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: Heartbeat.create() }] : [];
+    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: this.#heartbeat() }] : [];
     this.#isHeartbeatDue = false;
     return [...acks, ...releases, ...heartbeats].map((what) => ({ what }));
   }
@@ -150,6 +150,15 @@ export class Session {
   /** Notes that the call has ended. Its records are delivered again by the next one. */
   end(): void {
     for (const id of [...this.#leases.keys()]) this.#endLease(id);
+  }
+
+  /** Reports the waits that the program has chosen, so that the group does not count as late because of them. */
+  #heartbeat(): Heartbeat {
+    const paused = [...this.#leases.values()].filter((lease) => this.#shards.isPaused(lease));
+    return Heartbeat.create({
+      batchWaitMs: BigInt(Math.ceil(this.#shards.maxWaitMs)),
+      pausedLeases: paused.map((lease) => lease.id),
+    });
   }
 
   #isReceiving(lease: Lease): boolean {

@@ -41,11 +41,15 @@ export class Shards {
     for (const shard of shards) this.#paused.set(shard, isPaused);
   }
 
-  /** A shard without a setting of its own has that of its nearest ancestor. */
   mayRun(lease: Lease): boolean {
-    if (this.#paused.size === 0) return lease.isAnnounced && !this.areAllPaused;
+    return lease.isAnnounced && !this.isPaused(lease);
+  }
+
+  /** A shard without a setting of its own has that of its nearest ancestor. */
+  isPaused(lease: Lease): boolean {
+    if (this.#paused.size === 0) return this.areAllPaused;
     const shard = [lease.shard, ...lease.ancestors].find((one) => this.#paused.has(one));
-    return lease.isAnnounced && !(shard === undefined ? this.areAllPaused : this.#paused.get(shard));
+    return shard === undefined ? this.areAllPaused : this.#paused.get(shard) === true;
   }
 
   countHandlers(shard: number, more: number): void {

@@ -211,7 +211,7 @@ class CursorLag(_message.Message):
     def __init__(self, records: _Optional[int] = ..., has_more: bool = ..., oldest_arrived_ms: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class AdviseRequest(_message.Message):
-    __slots__ = ("adviser_shard", "group", "member", "call_began_ms", "call_id", "max_shards", "held_shards", "finished_shards", "state", "oldest_unacked_ms", "address", "one_process", "revision", "problem", "stalled_ms")
+    __slots__ = ("adviser_shard", "group", "member", "call_began_ms", "call_id", "max_shards", "held_shards", "finished_shards", "state", "oldest_unacked_ms", "address", "one_process", "revision", "problem", "stalled_ms", "waits")
     ADVISER_SHARD_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -227,6 +227,7 @@ class AdviseRequest(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     STALLED_MS_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FIELD_NUMBER: _ClassVar[int]
     adviser_shard: _record_pb2.ShardRef
     group: GroupRef
     member: str
@@ -242,7 +243,8 @@ class AdviseRequest(_message.Message):
     revision: int
     problem: str
     stalled_ms: int
-    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: bool = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...
+    waits: WorkerWaits
+    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: bool = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ..., stalled_ms: _Optional[int] = ..., waits: _Optional[_Union[WorkerWaits, _Mapping]] = ...) -> None: ...
 
 class AdviseResponse(_message.Message):
     __slots__ = ("shards", "replaced", "only_free", "unavailable_shards", "awaits_earlier_call")
@@ -309,7 +311,7 @@ class RefusedCommits(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., reason: _Optional[str] = ..., last_ms: _Optional[int] = ...) -> None: ...
 
 class GroupMember(_message.Message):
-    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host", "stalled_ms")
+    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host", "stalled_ms", "waits")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -320,6 +322,7 @@ class GroupMember(_message.Message):
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
     STALLED_MS_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: MemberState
     shards: _containers.RepeatedScalarFieldContainer[int]
@@ -330,4 +333,17 @@ class GroupMember(_message.Message):
     partitions: _containers.RepeatedScalarFieldContainer[int]
     host: str
     stalled_ms: int
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., host: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...
+    waits: WorkerWaits
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., host: _Optional[str] = ..., stalled_ms: _Optional[int] = ..., waits: _Optional[_Union[WorkerWaits, _Mapping]] = ...) -> None: ...
+
+class WorkerWaits(_message.Message):
+    __slots__ = ("batch_wait_ms", "paused_shards", "paused_lag_ms", "overdue_ms")
+    BATCH_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_MS_FIELD_NUMBER: _ClassVar[int]
+    batch_wait_ms: int
+    paused_shards: _containers.RepeatedScalarFieldContainer[int]
+    paused_lag_ms: int
+    overdue_ms: int
+    def __init__(self, batch_wait_ms: _Optional[int] = ..., paused_shards: _Optional[_Iterable[int]] = ..., paused_lag_ms: _Optional[int] = ..., overdue_ms: _Optional[int] = ...) -> None: ...

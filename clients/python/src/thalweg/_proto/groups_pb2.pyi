@@ -228,16 +228,20 @@ class Join(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ..., heartbeats: bool = ..., accepts_large_headers: bool = ..., flushes: bool = ...) -> None: ...
 
 class Heartbeat(_message.Message):
-    __slots__ = ("problem", "lag_ms", "unacked_bytes", "node_address")
+    __slots__ = ("problem", "lag_ms", "unacked_bytes", "node_address", "batch_wait_ms", "paused_leases")
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     LAG_MS_FIELD_NUMBER: _ClassVar[int]
     UNACKED_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    BATCH_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_LEASES_FIELD_NUMBER: _ClassVar[int]
     problem: str
     lag_ms: int
     unacked_bytes: int
     node_address: str
-    def __init__(self, problem: _Optional[str] = ..., lag_ms: _Optional[int] = ..., unacked_bytes: _Optional[int] = ..., node_address: _Optional[str] = ...) -> None: ...
+    batch_wait_ms: int
+    paused_leases: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, problem: _Optional[str] = ..., lag_ms: _Optional[int] = ..., unacked_bytes: _Optional[int] = ..., node_address: _Optional[str] = ..., batch_wait_ms: _Optional[int] = ..., paused_leases: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Flush(_message.Message):
     __slots__ = ("lease", "is_shard_end")

@@ -74,7 +74,7 @@ final class Session {
             acks.values().forEach(ack -> messages.add(WorkRequest.newBuilder().setAck(ack).build()));
             releases.forEach(lease -> messages.add(release(lease)));
             if (isHeartbeatDue) {
-                messages.add(WorkRequest.newBuilder().setHeartbeat(Heartbeat.getDefaultInstance()).build());
+                messages.add(WorkRequest.newBuilder().setHeartbeat(heartbeat()).build());
             }
             isHeartbeatDue = false;
             acks.clear();
@@ -83,6 +83,18 @@ final class Session {
         } finally {
             lock.unlock();
         }
+    }
+
+    /** Reports the waits that the program has chosen, so that the group does not count as late because of them. */
+    private Heartbeat heartbeat() {
+        Heartbeat.Builder heartbeat = Heartbeat.newBuilder();
+        heartbeat.setBatchWaitMs((long) Math.ceil(shards.batchWaitNanos / 1e6));
+        leases.forEach((id, lease) -> {
+            if (shards.isPaused(lease)) {
+                heartbeat.addPausedLeases(id);
+            }
+        });
+        return heartbeat.build();
     }
 
     /** Notes a message of the node. */

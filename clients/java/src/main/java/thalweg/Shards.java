@@ -48,13 +48,17 @@ final class Shards {
         Arrays.stream(shards).forEach(shard -> paused.put(shard, isPaused));
     }
 
-    /** A shard without a setting of its own has that of its nearest ancestor. */
     boolean mayRun(Lease lease) {
+        return lease.isAnnounced && !isPaused(lease);
+    }
+
+    /** A shard without a setting of its own has that of its nearest ancestor. */
+    boolean isPaused(Lease lease) {
         if (paused.isEmpty()) {
-            return lease.isAnnounced && !areAllPaused;
+            return areAllPaused;
         }
         Optional<Boolean> inherited = lease.ancestors.stream().filter(paused::containsKey).findFirst().map(paused::get);
-        return lease.isAnnounced && !paused.getOrDefault(lease.shard, inherited.orElse(areAllPaused));
+        return paused.getOrDefault(lease.shard, inherited.orElse(areAllPaused));
     }
 
     void countHandlers(int shard, int more) {

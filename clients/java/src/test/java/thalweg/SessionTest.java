@@ -61,6 +61,28 @@ class SessionTest {
         assertEquals(List.of(), sent(session));
     }
 
+    private static Heartbeat answer(Session session) throws InterruptedException {
+        session.receive(WorkResponse.newBuilder().setHeartbeat(Heartbeat.getDefaultInstance()).build());
+        return session.awaitOutgoing().messages().get(0).getHeartbeat();
+    }
+
+    @Test
+    void aHeartbeatReportsTheBatchWaitAndThePausedLeases() throws InterruptedException {
+        // The first event of each lease is still pending, which is not a pause.
+        Shards shards = new Shards(true);
+        Session session = new Session(lock, new Lanes(false), shards, () -> {});
+        Leased.Builder child = Leased.newBuilder().setLease(8).setShard(2).addAncestors(0);
+        session.receive(WorkResponse.newBuilder().setLeased(Leased.newBuilder().setLease(7).setShard(1)).build());
+        session.receive(WorkResponse.newBuilder().setLeased(child).build());
+
+        shards.batchWaitNanos = 1_500_000;
+        assertEquals(Heartbeat.newBuilder().setBatchWaitMs(2).build(), answer(session));
+        shards.setPaused(new int[] {0}, true);
+        assertEquals(List.of(8L), answer(session).getPausedLeasesList());
+        shards.setPaused(new int[0], true);
+        assertEquals(List.of(7L, 8L), answer(session).getPausedLeasesList().stream().sorted().toList());
+    }
+
     @Test
     void anAcknowledgementWaitsForAllEarlierRecords() throws InterruptedException {
         Lanes lanes = new Lanes(false);

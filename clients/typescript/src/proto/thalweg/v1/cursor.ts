@@ -36,6 +36,14 @@ export interface GroupMember {
   partitions: number[];
   host: string;
   stalledMs?: bigint | undefined;
+  waits: WorkerWaits | undefined;
+}
+
+export interface WorkerWaits {
+  batchWaitMs: bigint;
+  pausedShards: number[];
+  pausedLagMs: bigint;
+  overdueMs: bigint;
 }
 
 function createBasePartitionLag(): PartitionLag {
@@ -154,6 +162,7 @@ function createBaseGroupMember(): GroupMember {
     partitions: [],
     host: "",
     stalledMs: undefined,
+    waits: undefined,
   };
 }
 
@@ -205,6 +214,9 @@ export const GroupMember: MessageFns<GroupMember> = {
         throw new globalThis.Error("value provided for field message.stalledMs of type uint64 too large");
       }
       writer.uint32(80).uint64(message.stalledMs);
+    }
+    if (message.waits !== undefined) {
+      WorkerWaits.encode(message.waits, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -322,6 +334,14 @@ export const GroupMember: MessageFns<GroupMember> = {
             message.stalledMs = reader.uint64() as bigint;
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.waits = WorkerWaits.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -353,6 +373,127 @@ export const GroupMember: MessageFns<GroupMember> = {
     message.stalledMs = (object.stalledMs !== undefined && object.stalledMs !== null)
       ? BigInt(object.stalledMs)
       : undefined;
+    message.waits = (object.waits !== undefined && object.waits !== null)
+      ? WorkerWaits.fromPartial(object.waits)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseWorkerWaits(): WorkerWaits {
+  return { batchWaitMs: 0n, pausedShards: [], pausedLagMs: 0n, overdueMs: 0n };
+}
+
+export const WorkerWaits: MessageFns<WorkerWaits> = {
+  encode(message: WorkerWaits, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.batchWaitMs !== 0n) {
+      if (BigInt.asUintN(64, message.batchWaitMs) !== message.batchWaitMs) {
+        throw new globalThis.Error("value provided for field message.batchWaitMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.batchWaitMs);
+    }
+    if (message.pausedShards.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.pausedShards) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.pausedLagMs !== 0n) {
+      if (BigInt.asUintN(64, message.pausedLagMs) !== message.pausedLagMs) {
+        throw new globalThis.Error("value provided for field message.pausedLagMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.pausedLagMs);
+    }
+    if (message.overdueMs !== 0n) {
+      if (BigInt.asUintN(64, message.overdueMs) !== message.overdueMs) {
+        throw new globalThis.Error("value provided for field message.overdueMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.overdueMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WorkerWaits {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWorkerWaits();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.batchWaitMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.pausedShards.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.pausedShards.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.pausedLagMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.overdueMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WorkerWaits>): WorkerWaits {
+    return WorkerWaits.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WorkerWaits>): WorkerWaits {
+    const message = createBaseWorkerWaits();
+    message.batchWaitMs = (object.batchWaitMs !== undefined && object.batchWaitMs !== null)
+      ? BigInt(object.batchWaitMs)
+      : 0n;
+    message.pausedShards = object.pausedShards?.map((e) => e) || [];
+    message.pausedLagMs = (object.pausedLagMs !== undefined && object.pausedLagMs !== null)
+      ? BigInt(object.pausedLagMs)
+      : 0n;
+    message.overdueMs = (object.overdueMs !== undefined && object.overdueMs !== null) ? BigInt(object.overdueMs) : 0n;
     return message;
   },
 };

@@ -162,6 +162,8 @@ export interface Heartbeat {
   lagMs: bigint;
   unackedBytes: bigint;
   nodeAddress: string;
+  batchWaitMs: bigint;
+  pausedLeases: bigint[];
 }
 
 export interface Flush {
@@ -2055,7 +2057,7 @@ export const Join: MessageFns<Join> = {
 };
 
 function createBaseHeartbeat(): Heartbeat {
-  return { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" };
+  return { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "", batchWaitMs: 0n, pausedLeases: [] };
 }
 
 export const Heartbeat: MessageFns<Heartbeat> = {
@@ -2077,6 +2079,22 @@ export const Heartbeat: MessageFns<Heartbeat> = {
     }
     if (message.nodeAddress !== "") {
       writer.uint32(34).string(message.nodeAddress);
+    }
+    if (message.batchWaitMs !== 0n) {
+      if (BigInt.asUintN(64, message.batchWaitMs) !== message.batchWaitMs) {
+        throw new globalThis.Error("value provided for field message.batchWaitMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.batchWaitMs);
+    }
+    if (message.pausedLeases.length !== 0) {
+      writer.uint32(50).fork();
+      for (const v of message.pausedLeases) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field pausedLeases of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -2126,6 +2144,32 @@ export const Heartbeat: MessageFns<Heartbeat> = {
             message.nodeAddress = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.batchWaitMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag === 48) {
+              message.pausedLeases.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 50) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.pausedLeases.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2149,6 +2193,10 @@ export const Heartbeat: MessageFns<Heartbeat> = {
       ? BigInt(object.unackedBytes)
       : 0n;
     message.nodeAddress = object.nodeAddress ?? "";
+    message.batchWaitMs = (object.batchWaitMs !== undefined && object.batchWaitMs !== null)
+      ? BigInt(object.batchWaitMs)
+      : 0n;
+    message.pausedLeases = object.pausedLeases?.map((e) => BigInt(e)) || [];
     return message;
   },
 };
