@@ -4,6 +4,7 @@ mod azure;
 mod delete;
 mod keys;
 mod listing;
+mod process;
 mod s3;
 mod store;
 mod transport;

@@ -1,6 +1,6 @@
 //! Calls a service by HTTP, for deliveries, triggers and functions.
 //!
-//! Holds: only hosts that [`Outgoing`] allows are called. The time of a call and the bytes of its reply are bounded. No text
+//! Holds: a node calls only hosts that [`Outgoing`] allows. The time of a call and the bytes of its reply are bounded. No text
 //! for operators has a secret of the request, or the path of its address.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use reqwest::{Method, Url};
 use thalweg_types::visible;
 
 use crate::echoes::SentSecrets;
-use crate::outgoing::{Outgoing, Refused};
+use crate::outgoing::{CONNECT_TIMEOUT, Outgoing, Refused, USER_AGENT};
 use crate::upload::upload;
 
 /// Most bytes of a reply that operators see.
@@ -93,6 +93,18 @@ impl Caller {
         outgoing.check(&url)?;
         let client =
             outgoing.http_client(&url, limits.timeout).map_err(|error| CallerError::Client(cause_of(error)))?;
+        Ok(Caller { client, url, limits, secrets })
+    }
+
+    /// For a command that a person has typed, which may call any host, and connects as `HTTPS_PROXY` and `NO_PROXY` say.
+    pub(crate) fn of_command(url: String, limits: CallLimits, secrets: SentSecrets) -> Result<Caller, CallerError> {
+        let client = reqwest::Client::builder()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none())
+            .user_agent(USER_AGENT)
+            // Parallel requests then have their own connections, and do not share the window of one.
+            .http1_only();
+        let client = client.build().map_err(|error| CallerError::Client(cause_of(error)))?;
         Ok(Caller { client, url, limits, secrets })
     }
 

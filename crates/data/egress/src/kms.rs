@@ -8,20 +8,15 @@ use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
-use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
-use object_store::client::HttpRequest;
-use reqwest::header::{CONTENT_TYPE, HOST, HeaderValue};
-use reqwest::{Method, Url};
 use serde_json::{Value, json};
 
-use crate::bucket::{S3Access, allowed, credentials};
-use crate::caller::{CallLimits, Caller, Request};
-use crate::echoes::SentSecrets;
+use crate::aws::{AwsApi, AwsCallError, AwsService};
+use crate::bucket::S3Access;
+use crate::caller::CallLimits;
 use crate::outgoing::Outgoing;
 
 /// The only entry of the encryption context. Every stored data key is bound to it, so it must never change.
 const CONTEXT_KEY: &str = "thalweg:key";
-const MEDIA_TYPE: &str = "application/x-amz-json-1.1";
 /// A reply contains at most 6 KiB of ciphertext, a key and an ARN.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
@@ -58,24 +53,15 @@ pub struct DataKey {
 
 /// Calls one endpoint of KMS with one set of credentials.
 pub struct Kms {
-    caller: Caller,
-    url: Url,
-    region: String,
-    credentials: AwsCredentialProvider,
+    service: AwsService,
 }
 
 impl Kms {
     /// Checks the settings, and makes no connection yet.
     pub fn new(access: S3Access, outgoing: &Outgoing, timeout: Duration) -> Result<Kms, KmsError> {
-        let access = S3Access { timeout: Some(timeout), ..access };
-        let credentials = credentials(&access, outgoing).map_err(KmsError::unavailable)?;
-        let region = access.region().to_owned();
-        let url = access.endpoint.unwrap_or_else(|| format!("https://kms.{region}.amazonaws.com"));
-        let url = allowed(&url, None).map_err(KmsError::unavailable)?;
         let limits = CallLimits { timeout, reply_bytes: REPLY_BYTES_MAX };
-        let secrets = SentSecrets::new(url.as_str(), None, None);
-        let caller = Caller::new(outgoing, url.to_string(), limits, secrets).map_err(KmsError::unavailable)?;
-        Ok(Kms { caller, url, region, credentials })
+        let service = AwsService::new(AwsApi::KMS, access, Some(outgoing), limits).map_err(KmsError::unavailable)?;
+        Ok(Kms { service })
     }
 
     /// Generates a data key of 256 bits that is bound to `name`, and returns it in its wrapped form.
@@ -94,30 +80,14 @@ impl Kms {
     }
 
     async fn call(&self, operation: &str, input: Value) -> Result<Value, KmsError> {
-        let credential = self.credentials.get_credential().await.map_err(reply::without_credentials)?;
-        let request = self.signed(operation, input.to_string().into(), &credential)?;
-        let mut reply = self.caller.post(request).await.map_err(|failure| {
-            let cause = failure.told_of(&self.caller.origin());
-            KmsError::Unavailable(format!("{cause}; check the network, and the URL and region of the connection"))
+        let reply = self.service.call(operation, &input).await.map_err(|error| match error {
+            AwsCallError::Credentials(error) => reply::without_credentials(error),
+            AwsCallError::NoReply(failure) => {
+                let cause = failure.told_of(&self.service.origin());
+                KmsError::Unavailable(format!("{cause}; check the network, and the URL and region of the connection"))
+            }
         })?;
-        // When AWS rejects a signature, its message repeats the signed headers.
-        reply.secrets = reply.secrets.and(credential.token.clone());
         reply::output(operation, &reply)
-    }
-
-    fn signed(&self, operation: &str, body: Bytes, credential: &AwsCredential) -> Result<Request, KmsError> {
-        let target = HeaderValue::from_str(&format!("TrentService.{operation}")).map_err(KmsError::unavailable)?;
-        let mut signed = HttpRequest::new(body.clone().into());
-        *signed.method_mut() = Method::POST;
-        *signed.uri_mut() = self.url.as_str().parse().map_err(KmsError::unavailable)?;
-        signed.headers_mut().insert("x-amz-target", target);
-        signed.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-        AwsAuthorizer::new(credential, "kms", &self.region).authorize(&mut signed, None);
-        // The HTTP client adds these two itself.
-        let headers = signed.headers().iter().filter(|(name, _)| ![CONTENT_TYPE, HOST].contains(name));
-        Ok(headers.fold(Request::new(MEDIA_TYPE, body), |request, (name, value)| {
-            request.header(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))
-        }))
     }
 }
 

@@ -7,6 +7,7 @@
 //! ```
 //! Holds: credentials come only from the caller, so no metadata service of a cloud is asked.
 
+pub mod aws;
 pub mod bucket;
 mod caller;
 mod echoes;

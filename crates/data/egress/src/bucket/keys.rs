@@ -22,6 +22,8 @@ const SECTION_FORM: &str = "its section needs the lines `aws_access_key_id = ID`
 pub enum KeySource {
     /// A file of credentials.
     Profile(Profile),
+    /// A command line for the shell that prints a key, as AWS's `credential_process` does. Only for commands.
+    Process(String),
     /// STS gives temporary keys of a role for a token, such as that of a service account of Kubernetes.
     WebIdentity {
         /// The ARN of the role.

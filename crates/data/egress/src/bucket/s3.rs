@@ -9,6 +9,7 @@ use thalweg_types::visible;
 
 use super::delete::{Deleter, Signer};
 use super::keys::{KeySource, credential};
+use super::process::CredentialProcess;
 use super::transport::Transport;
 use super::{Bucket, BucketName, S3Access, allowed, retries};
 use crate::error::PlaceError;
@@ -44,15 +45,15 @@ pub(super) fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Out
 
 /// The credentials that a bucket would use, for another service of AWS. The library exposes them only through a bucket,
 /// so this builds one whose transport reaches nothing but STS.
-pub(crate) fn credentials(access: &S3Access, outgoing: &Outgoing) -> Result<AwsCredentialProvider, PlaceError> {
+pub(crate) fn credentials(access: &S3Access, outgoing: Option<&Outgoing>) -> Result<AwsCredentialProvider, PlaceError> {
     check_region(access.region(), true)?;
     let no_key = PlaceError::Storage("the connection has no credentials".to_owned());
-    let (builder, sts) = builder_with_key(access, Some(outgoing), no_key)?;
+    let (builder, sts) = builder_with_key(access, outgoing, no_key)?;
     let store = builder
         .with_retry(retries(access.timeout))
         .with_bucket_name("unused")
         .with_region(access.region())
-        .with_http_connector(Transport::to(sts, access.timeout, Some(outgoing))?)
+        .with_http_connector(Transport::to(sts, access.timeout, outgoing)?)
         .build()?;
     Ok(store.credentials().clone())
 }
@@ -83,6 +84,9 @@ fn builder_with_key(
         }
         (None, None, Some(KeySource::Profile(profile))) => {
             Ok((AmazonS3Builder::new().with_credentials(Arc::new(profile.clone())), None))
+        }
+        (None, None, Some(KeySource::Process(command))) if outgoing.is_none() => {
+            Ok((AmazonS3Builder::new().with_credentials(Arc::new(CredentialProcess::new(command.clone()))), None))
         }
         (None, None, Some(KeySource::WebIdentity { role, token_file, sts_url })) => {
             let sts = sts_url.clone().unwrap_or_else(|| format!("https://sts.{}.amazonaws.com", access.region()));

@@ -7,6 +7,7 @@ use base64_simd::STANDARD as BASE64;
 use serde_json::Value;
 
 use super::KmsError;
+use crate::aws::AwsException;
 use crate::caller::Reply;
 use crate::error::PlaceError;
 
@@ -15,31 +16,22 @@ const CHECK_URL: &str = "check that the URL of the connection is an endpoint of 
 
 /// The output of an operation, or its error.
 pub(super) fn output(operation: &str, reply: &Reply) -> Result<Value, KmsError> {
-    let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     if (200..300).contains(&reply.status) {
-        return Ok(body);
+        return Ok(serde_json::from_slice(&reply.body).unwrap_or_default());
     }
-    let header = reply.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
     // Moto reports a denial by IAM in XML.
     let xml = String::from_utf8_lossy(&reply.body);
-    let denial = (xml.contains(XML_DENIAL) && xml.contains("kms:")).then_some("AccessDeniedException");
-    let Some(name) = body["__type"].as_str().or(header).or(denial).map(error_name) else {
+    let denial = (xml.contains(XML_DENIAL) && xml.contains("kms:"))
+        .then(|| AwsException { name: "AccessDeniedException".to_owned(), message: String::new() });
+    let Some(exception) = AwsException::of(reply).or(denial) else {
         return Err(KmsError::Unavailable(format!("{}; {CHECK_URL}", reply.told_of(operation))));
     };
-    let mut cause = format!("{operation} failed with {}", reply.quote(name));
-    if let Some(message) = body["message"].as_str().or(body["Message"].as_str()).filter(|text| !text.is_empty()) {
-        cause = format!("{cause} ({})", reply.quote(message));
-    }
+    let name = exception.name.as_str();
+    let cause = exception.told_of(operation, reply);
     Err(match remedy_for_refusal(name) {
         Some(remedy) => KmsError::Refused { exception: name.to_owned(), text: format!("{cause}; {remedy}") },
         None => KmsError::Unavailable(format!("{cause}; {}", remedy_for_outage(name))),
     })
-}
-
-/// The protocol allows the form `NAMESPACE#NAME:URL`.
-fn error_name(given: &str) -> &str {
-    let given = given.split_once(':').map_or(given, |(start, _)| start);
-    given.split_once('#').map_or(given, |(_, name)| name)
 }
 
 fn remedy_for_refusal(name: &str) -> Option<&'static str> {
