@@ -29,6 +29,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("app/backup/src/restore.rs", &[INDEX], "compares cursors with stored batches"),
     ("app/backup/src/restore/data_keys.rs", &[POSITION], "probes one batch for each data key"),
     ("app/backup/src/source.rs", &[POSITION], "implements a page source"),
+    ("app/import/src/target.rs", &[INDEX], "examines every log entry, and runs a binary search over indexes"),
     ("app/sql/src/history/plan.rs", &[INDEX], "divides a shard between the archive and the log"),
     ("base/types/src/sequence_number.rs", &[INDEX], "defines the method"),
     ("consumers/consumer-groups/src/work/delivery.rs", &[POSITION], "reopens a tail"),

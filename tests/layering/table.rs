@@ -44,6 +44,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
     Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
     Row { name: "backup", floor: 3, uses: &["types", "memory", "catalog", "proto", "egress", "client"] },
+    Row { name: "import", floor: 3, uses: &["types", "proto", "egress", "client"] },
     Row { name: "ownership", floor: 3, uses: &["types", "catalog", "proto", "node-handles", "backup"] },
     Row {
         name: "standby",
@@ -223,6 +224,7 @@ const BINARY_BUILDS: &[&str] = &[
     "sql-filter",
     "client",
     "backup",
+    "import",
     "definitions",
     "memory",
     "video",
@@ -372,6 +374,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "client",
             "node-handles",
             "backup",
+            "import",
             "ownership",
             "standby",
             "tiering",

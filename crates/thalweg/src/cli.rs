@@ -10,8 +10,8 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs}
 use self::headings::WithHeadings;
 use crate::commands::{
     access_key, admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver,
-    dev, doctor, export, function, group, put, queue, quota, role, schema, server, sql, standby, status, stream, table,
-    tail, tiering, trigger, video, work,
+    dev, doctor, export, function, group, import, put, queue, quota, role, schema, server, sql, standby, status,
+    stream, table, tail, tiering, trigger, video, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -87,6 +87,9 @@ pub(crate) enum Command {
     /// Read the records of a stream
     #[command(visible_alias = "consume")]
     Tail(tail::TailArgs),
+    /// Copy a running Kinesis stream, and move its KCL applications
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Query streams with SQL: once, on a schedule, or through the PostgreSQL protocol
     Sql(Box<sql::SqlArgs>),
     /// Record cameras into video streams, and cut clips from them

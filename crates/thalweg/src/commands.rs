@@ -18,6 +18,7 @@ pub(crate) mod doctor;
 pub(crate) mod export;
 pub(crate) mod function;
 pub(crate) mod group;
+pub(crate) mod import;
 pub(crate) mod job;
 pub(crate) mod offset_gap;
 pub(crate) mod put;
@@ -58,6 +59,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Doctor(args) => doctor::run(args).await,
         Command::Standby(command) => interruptible(standby::run(command)).await,
         Command::Backup(command) => interruptible(backup::run(command)).await,
+        Command::Import(command) => import::run(command).await,
         Command::Status(args) => interruptible(status::run(args)).await,
         Command::Apply(args) => interruptible(apply::run(args)).await,
         Command::Export(args) => interruptible(export::run(args)).await,

@@ -1,4 +1,4 @@
-//! The exit codes of the errors that only this program has: those of backups, video and nodes.
+//! The exit codes of the errors that only this program has: those of backups, imports, video and nodes.
 //!
 //! [`thalweg_cli::exit`] has the codes themselves, and the errors of the client.
 
@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use thalweg_backup::{BackupError, ManifestError, StoreError};
 use thalweg_cli::exit::{Diagnosis, of_call, of_read, report_with};
 pub(crate) use thalweg_cli::exit::{Exit, Failure, while_changing};
+use thalweg_import::ImportError;
 use thalweg_server::StartError;
 use thalweg_server::dev::DevError;
 use thalweg_video::VideoError;
@@ -20,10 +21,29 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
     if let Some(DevError::Start(StartError::Listen { .. })) = cause.downcast_ref::<DevError>() {
         return Some(Diagnosis { exit: Exit::Generic, next: Some("`thalweg dev --port 0` picks a free port") });
     }
+    if let Some(error) = cause.downcast_ref::<ImportError>() {
+        return Some(of_import(error));
+    }
     match cause.downcast_ref::<VideoError>() {
         Some(VideoError::Read(error)) => Some(of_read(error)),
         _ => cause.downcast_ref::<BackupError>().map(of_backup),
     }
+}
+
+/// These errors contain their remedies.
+fn of_import(error: &ImportError) -> Diagnosis {
+    let exit = match error {
+        ImportError::Call(error) => return of_call(error),
+        ImportError::Read(error) => return of_read(error),
+        ImportError::Busy(_) => return Diagnosis { exit: Exit::Conflict, next: Some("repeat the command to resume") },
+        ImportError::Usage(_) => Exit::Usage,
+        ImportError::NoImport(_) => Exit::NotFound,
+        ImportError::Source { .. } if error.is_exception("ResourceNotFoundException") => Exit::NotFound,
+        ImportError::Conflict { .. } => Exit::Conflict,
+        ImportError::SourceUnavailable(_) => Exit::Unavailable,
+        ImportError::Source { .. } | ImportError::Loss { .. } | ImportError::Diverged { .. } => Exit::Generic,
+    };
+    Diagnosis { exit, next: None }
 }
 
 fn of_backup(error: &BackupError) -> Diagnosis {

@@ -37,7 +37,8 @@ pub fn s3_access(timeout: Option<Duration>) -> Result<S3Access, Failure> {
     })
 }
 
-fn variable(name: &str) -> Option<String> {
+/// An environment variable, unless it is empty.
+pub fn variable(name: &str) -> Option<String> {
     env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 

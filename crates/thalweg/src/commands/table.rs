@@ -78,7 +78,10 @@ pub(crate) struct SaveArgs {
 #[command(after_help = "\
 Examples:
   aws dynamodb scan --table-name billing --consistent-read --output json > billing.json
-  thalweg table load billing billing.json")]
+  thalweg table load billing billing.json
+
+The checkpoints must belong to a stream of this cluster. To move an application together with its
+stream, use `thalweg import`.")]
 pub(crate) struct LoadArgs {
     /// Name of the new table; the KCL expects the name of its application
     #[arg(value_parser = name)]
@@ -209,6 +212,19 @@ async fn load(args: LoadArgs) -> anyhow::Result<()> {
     let client = cluster.client().with_request_timeout(args.connect.patience(None, LOAD_TIMEOUT));
     let load = async { client.tables().load(&args.table, &saved, args.replace).await.map_err(failure) };
     let described = cluster.change(format!("loading the table `{}`", args.table), LOOK, load).await?;
+    let items = saved["Items"].as_array().map_or(&[][..], Vec::as_slice);
+    match thalweg_import::foreign_checkpoints(&cluster.advisory_client(), items).await.as_deref() {
+        Ok([]) => {}
+        Ok(keys @ [first, ..]) => tell(&format!(
+            "warning: {} of the checkpoints, such as that of {}, do not belong to a stream of this cluster, or their \
+             shards have expired. Workers would fail or skip records\n next: for an imported stream, use `thalweg import \
+             application {} --stream STREAM --replace`, which translates the checkpoints",
+            keys.len(),
+            visible(first),
+            args.table
+        )),
+        Err(error) => tell(&format!("warning: cannot check whether the checkpoints belong to a stream: {error}")),
+    }
     list(&[described], args.output.format())
 }
 
