@@ -13,6 +13,7 @@ pub mod convert;
 pub mod credentials;
 pub mod encryption;
 pub mod errors;
+pub mod expansion;
 pub mod failure_log;
 pub mod grant;
 pub mod heartbeat;
