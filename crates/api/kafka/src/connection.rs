@@ -260,7 +260,7 @@ impl Session {
             return;
         }
         let tenant = tenant_name(key, Some(self.peer)).unwrap_or_default();
-        self.meter = self.front.parts.access.meter(key);
+        self.meter = self.front.parts.access.meter(key).for_reader(self.front.draw());
         self.shares = self.front.shares.for_tenant(&tenant);
         self.slot = self.front.connections.established.occupy(&tenant, self.slot.displaced.clone());
         self.file.iter().for_each(|file| file.assign_to(&tenant));
@@ -379,8 +379,8 @@ impl Session {
     pub(crate) fn report(&self, code: Code, text: &str) {
         self.front.calls.note_part(self.api_name(), code.name());
         if let Some(left_out) = (!text.is_empty()).then(|| self.front.log.take_line(LOG_LINES_PER_SECOND)).flatten() {
-            let (request, client, error) = (self.api_name(), self.client_id.as_str(), code.name());
-            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a Kafka request failed");
+            let (request, client, error) = (self.api_name(), thalweg_types::visible(&self.client_id), code.name());
+            tracing::warn!(request, %client, from = %self.peer.ip, error, why = text, left_out, "a Kafka request failed");
         }
     }
 

@@ -15,6 +15,7 @@ mod meter;
 mod meter_test;
 mod meters;
 mod rate;
+mod readers;
 mod throttle;
 
 pub use meter::Meter;

@@ -2,8 +2,10 @@
 //!
 //! A request of any size is admitted while its quotas are not in debt, and may leave a debt. A front either refuses the
 //! next request ([`Meter::admit`]) or delays it ([`Meter::pay`]), depending on what its protocol can express.
+//! Readers that are refused still receive [their part](crate::readers) of the rate.
 
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::meters::{Limiter, now};
 use crate::rate::Rate;
+use crate::readers::ReaderId;
 use crate::{Flow, Meters, REPORT_INTERVAL, Throttle};
 
 /// The seconds of the node's share in one page or request of a throttled caller, so that callers take turns.
@@ -27,6 +30,8 @@ const CHARGE_PAUSE: Duration = Duration::from_millis(5);
 pub struct Meter {
     meters: Option<Arc<Meters>>,
     key: Option<Arc<str>>,
+    /// Tells the readers with one key apart.
+    reader: u64,
 }
 
 impl fmt::Debug for Meter {
@@ -40,8 +45,13 @@ impl Meter {
     pub fn new(meters: &Arc<Meters>, key: Option<&str>) -> Meter {
         match key {
             Some(key) if is_derived(key) => Meter::default(),
-            key => Meter { meters: Some(meters.clone()), key: key.map(Arc::from) },
+            key => Meter { meters: Some(meters.clone()), key: key.map(Arc::from), reader: 0 },
         }
+    }
+
+    /// The meter of one reader, such as a connection. Without it, all who read a stream with one key count as one reader.
+    pub fn for_reader(self, reader: impl Hash) -> Meter {
+        Meter { reader: hash_of(reader), ..self }
     }
 
     /// The meter that the node has added to the extensions of a gRPC request.
@@ -86,27 +96,27 @@ impl Meter {
             return Ok(());
         }
         let mut rates: Vec<_> = limiters.iter().map(|limiter| limiter.rate.lock()).collect();
-        let now = now();
-        let balance = rates.iter_mut().map(|rate| rate.balance(now)).fold(f64::INFINITY, f64::min);
+        let (reader, now) = (self.reader_of(flow, stream), now());
         let mut bytes = 0;
-        let first_refused = sizes.into_iter().position(|size| {
-            let is_refused = bytes as f64 > balance;
-            bytes += if is_refused { 0 } else { size };
+        let first_refused = sizes.into_iter().enumerate().find(|(_, size)| {
+            let is_refused = !rates.iter_mut().all(|rate| rate.allows(reader, bytes, *size, now));
+            bytes += if is_refused { 0 } else { *size };
             is_refused
         });
-        rates.iter_mut().for_each(|rate| rate.take(bytes, now));
-        let Some(admitted) = first_refused else { return Ok(()) };
+        rates.iter_mut().for_each(|rate| rate.take(reader, bytes, now));
+        let Some((admitted, size)) = first_refused else { return Ok(()) };
         let throttles =
-            limiters.iter().zip(&mut rates).filter_map(|(limiter, rate)| limiter.throttle(rate, stream, now));
+            limiters.iter().zip(&mut rates).filter_map(|(limiter, rate)| limiter.throttle(rate, stream, reader, size));
         throttles.max_by_key(|throttle| throttle.delay).map_or(Ok(()), |throttle| Err((admitted, throttle)))
     }
 
     /// Counts bytes that were already transferred. Returns the throttle if a quota is now in debt.
     pub fn charge(&self, flow: Flow, stream: &StreamName, bytes: usize) -> Option<Throttle> {
+        let reader = self.reader_of(flow, stream);
         let charge = |limiter: Arc<Limiter>| {
             let mut rate = limiter.rate.lock();
-            rate.take(bytes, now());
-            limiter.throttle(&mut rate, stream, now())
+            rate.take(reader, bytes, now());
+            limiter.throttle(&mut rate, stream, reader, 0)
         };
         self.limiters(flow, stream).into_iter().filter_map(charge).max_by_key(|throttle| throttle.delay)
     }
@@ -120,6 +130,7 @@ impl Meter {
     pub async fn wait(&self, flow: Flow, stream: &StreamName) {
         for limiter in self.limiters(flow, stream) {
             if limiter.queue.try_lock().is_err() || limiter.rate.lock().balance(now()) < 0.0 {
+                let _waiting = Waiting::for_turn(&limiter);
                 let _turn = limiter.queue.lock().await;
                 // Without this condition, the pauses alone would keep a queue of small requests from ever ending.
                 if limiter.rate.lock().is_low(now()) {
@@ -137,10 +148,11 @@ impl Meter {
         for limiter in &limiters {
             // A caller that waits for one stream's quota must not delay its key's use of other streams.
             drop(turn.take());
+            let _waiting = Waiting::for_turn(limiter);
             turn = Some(limiter.queue.lock().await);
             limiter.debt_paid(stream).await;
         }
-        limiters.iter().for_each(|limiter| limiter.rate.lock().take(bytes, now()));
+        limiters.iter().for_each(|limiter| limiter.rate.lock().take(None, bytes, now()));
         drop(turn);
     }
 
@@ -160,14 +172,47 @@ impl Meter {
         shares.map(|share| (share * PAGE_SECONDS).ceil() as usize).min()
     }
 
+    /// Writers retry their own records until they succeed, and [`RETRY_WINDOW`] gives them their turns.
+    fn reader_of(&self, flow: Flow, stream: &StreamName) -> Option<ReaderId> {
+        (flow == Flow::Read).then(|| ReaderId(hash_of((&self.key, self.reader, stream))))
+    }
+
     fn limiters(&self, flow: Flow, stream: &StreamName) -> Vec<Arc<Limiter>> {
         self.meters.as_ref().map(|meters| meters.matching(self.key(), flow, stream)).unwrap_or_default()
     }
 }
 
+fn hash_of(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Counts a caller in the queue of a limiter until this is dropped.
+struct Waiting<'a>(&'a Limiter);
+
+impl Waiting<'_> {
+    fn for_turn(limiter: &Limiter) -> Waiting<'_> {
+        limiter.rate.lock().readers.waiting += 1;
+        Waiting(limiter)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.rate.lock().readers.waiting -= 1;
+    }
+}
+
 impl Limiter {
-    fn throttle(&self, rate: &mut Rate, stream: &StreamName, now: std::time::Instant) -> Option<Throttle> {
-        let delay = rate.delay(stream, 0, now)?;
+    fn throttle(
+        &self,
+        rate: &mut Rate,
+        stream: &StreamName,
+        reader: Option<ReaderId>,
+        size: usize,
+    ) -> Option<Throttle> {
+        let delay = rate.refuse(stream, reader, size, now())?;
         Some(Throttle { quota: self.quota.clone(), flow: self.flow, bytes_per_second: rate.limit()?, delay })
     }
 

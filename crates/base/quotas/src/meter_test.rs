@@ -21,7 +21,7 @@ fn name(text: &str) -> StreamName {
     text.parse().unwrap()
 }
 
-/// Nodes whose quota `a` limits the writes to streams with the prefix `a-`.
+/// Nodes whose quota `a` limits the traffic of streams with the prefix `a-`.
 struct Cluster {
     catalog: watch::Sender<Arc<Catalog>>,
     nodes: Vec<Arc<Meters>>,
@@ -36,7 +36,11 @@ impl Cluster {
     }
 
     fn put(&self, name: &str, subject: QuotaSubject, rate: u64) {
-        let limits = QuotaLimits { write_bytes_per_second: Some(rate), ..QuotaLimits::default() };
+        let limits = QuotaLimits {
+            write_bytes_per_second: Some(rate),
+            read_bytes_per_second: Some(rate),
+            ..QuotaLimits::default()
+        };
         self.change(QuotaChange::Put(Box::new(Quota { name: name.to_owned(), subject, limits })));
     }
 
@@ -133,6 +137,51 @@ async fn callers_that_wait_and_callers_that_retry_do_not_starve_each_other() {
     let of_retries = cluster.run(|_, _| 50_000).await[0];
     assert!((0.2..0.8).contains(&of_retries), "{of_retries}");
     assert_near(&[cluster.nodes[0].totals("a", Flow::Write).bytes as f64], (30 * RATE) as f64);
+}
+
+/// Reads pages of this size for 100 seconds, and returns the bytes. After a refusal, it pauses for `retry`.
+async fn poll(meter: Meter, page_bytes: usize, pause: Duration, retry: Duration) -> usize {
+    let (stream, end, mut bytes) = (name("a-x"), Instant::now() + Duration::from_secs(100), 0);
+    while Instant::now() < end {
+        let read = meter.check(Flow::Read, &stream).and_then(|()| meter.admit(Flow::Read, &stream, page_bytes));
+        bytes += if read.is_ok() { page_bytes } else { 0 };
+        sleep(if read.is_ok() { pause } else { retry }).await;
+    }
+    bytes
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_polls_rarely_gets_its_part_beside_any_other_reader() {
+    let (at_once, second, page) = (Duration::from_millis(1), Duration::from_secs(1), 3 * RATE as usize);
+    for other_waits in [false, true] {
+        let cluster = Cluster::of(1);
+        let reader = |number: u8| cluster.meter(None).for_reader(number);
+        let other = reader(0);
+        let other = tokio::spawn(async move {
+            while other_waits {
+                other.pay(Flow::Read, &name("a-x"), page).await;
+            }
+            poll(other, page, at_once, at_once).await
+        });
+        let (modest, greedy) =
+            tokio::join!(poll(reader(1), 100, second, second), poll(reader(2), page, at_once, second));
+        other.abort();
+        assert!(modest >= 97 * 100, "{modest}");
+        assert!(greedy >= 27 * RATE as usize, "{greedy}");
+        let total = cluster.nodes[0].totals("a", Flow::Read).bytes;
+        assert!((95 * RATE..115 * RATE).contains(&total), "{total}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_gains_nothing_from_new_connections() {
+    let (cluster, mut bytes) = (Cluster::of(1), 0);
+    for connection in 0..10_000 {
+        let is_served = cluster.meter(None).for_reader(connection / 2).admit(Flow::Read, &name("a-x"), 5_000).is_ok();
+        bytes += if is_served { 5_000 } else { 0 };
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert!(bytes <= 11 * RATE + 5_000, "{bytes}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use thalweg_proto::v1::{QuotaDemand, QuotaTraffic};
 use thalweg_types::{Bucket, NodeId, StreamName};
 
+use crate::readers::{ReaderId, Readers};
+
 /// The least cost of a request with records, so that a rate also bounds the number of requests.
 const COST_BYTES_MIN: usize = 1024;
 /// The bounds of the delay that a throttled caller is told.
@@ -59,6 +61,7 @@ pub(crate) struct Rate {
     throttled_until: Instant,
     throttled_streams: BTreeMap<StreamName, Instant>,
     others: BTreeMap<NodeId, (Instant, QuotaDemand)>,
+    pub(crate) readers: Readers,
 }
 
 /// What a node that wants as much as possible receives of `limit`, beside nodes with these demands.
@@ -84,6 +87,7 @@ impl Rate {
             throttled_until: now,
             throttled_streams: BTreeMap::new(),
             others: BTreeMap::new(),
+            readers: Readers::new(now),
         }
     }
 
@@ -97,6 +101,7 @@ impl Rate {
             self.limit = limit;
             self.bucket = Bucket::full(0.0, now);
             self.throttled_streams.clear();
+            self.readers.forget_all();
             self.divide(now);
         }
     }
@@ -135,6 +140,24 @@ impl Rate {
         Some(delay)
     }
 
+    /// Whether a request of `size` bytes may follow the `before` bytes that were just admitted.
+    pub(crate) fn allows(&mut self, reader: Option<ReaderId>, before: usize, size: usize, now: Instant) -> bool {
+        before as f64 <= self.balance(now) || reader.is_some_and(|id| self.readers.can_pay(id, before + size, now))
+    }
+
+    /// How long a caller must wait for a request of this size. A reader may have the credit before the debt is paid.
+    pub(crate) fn refuse(
+        &mut self,
+        stream: &StreamName,
+        reader: Option<ReaderId>,
+        size: usize,
+        now: Instant,
+    ) -> Option<Duration> {
+        let delay = self.delay(stream, 0, now)?;
+        let seconds = reader.map_or(f64::INFINITY, |id| self.readers.refuse(id, size, now));
+        Some(Duration::from_secs_f64(delay.as_secs_f64().min(seconds)).max(DELAY_MIN))
+    }
+
     pub(crate) fn note_throttled(&mut self, stream: &StreamName, delay: Duration, now: Instant) {
         self.totals.throttled += (now + delay).saturating_duration_since(self.throttled_until.max(now));
         self.throttled_until = self.throttled_until.max(now + delay);
@@ -143,8 +166,11 @@ impl Rate {
         }
     }
 
-    pub(crate) fn take(&mut self, bytes: usize, now: Instant) {
-        self.balance(now);
+    pub(crate) fn take(&mut self, reader: Option<ReaderId>, bytes: usize, now: Instant) {
+        let is_in_debt = self.balance(now) < 0.0;
+        if let Some(id) = reader {
+            self.readers.serve(id, bytes, is_in_debt);
+        }
         self.bucket.take(cost_of(bytes) as f64);
         self.cost += cost_of(bytes);
         let counted_before = self.refunded_bytes.min(bytes as u64);
@@ -221,9 +247,10 @@ impl Rate {
         let demands = self.others.values().map(|(_, demand)| demand.wanted_bytes_per_second).collect();
         self.share = fair_share(self.limit.unwrap_or(0), demands);
         self.bucket.resize(self.share);
+        self.readers.divide(self.share, now);
     }
 }
 
-fn cost_of(bytes: usize) -> u64 {
+pub(crate) fn cost_of(bytes: usize) -> u64 {
     if bytes == 0 { 0 } else { bytes.max(COST_BYTES_MIN) as u64 }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let catalog = gateway.catalog();
     let (stream, shard) = shard_of(&catalog, call, &token)?;
     check_arn(call, stream, &input)?;
-    let meter = limits::meter(gateway, call);
+    let meter = limits::meter(gateway, call).for_reader(shard.id);
     meter.check(Flow::Read, &stream.name).map_err(over_quota)?;
     limits::admit_read(gateway, call, stream, shard.id).await.inspect_err(|_| {
         gateway.counts().count(&stream.name, shard.id, |counts| counts.read_throttled += 1);

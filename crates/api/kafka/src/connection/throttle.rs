@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use thalweg_access::{Flow, Throttle};
 use thalweg_types::StreamName;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Session;
 
@@ -34,8 +34,11 @@ impl Session {
     }
 
     pub(super) async fn serve_pause(&self) {
-        if let Some(Pause { stream, flow, .. }) = &self.pause {
-            let _ = timeout(PAUSE_MAX, self.meter.wait(*flow, stream)).await;
+        match &self.pause {
+            // A consumer's turn comes with its own credit, which may be long before the quota's debt is paid.
+            Some(Pause { flow: Flow::Read, delay, .. }) => sleep(PAUSE_MAX.min(*delay)).await,
+            Some(Pause { stream, flow, .. }) => drop(timeout(PAUSE_MAX, self.meter.wait(*flow, stream)).await),
+            None => {}
         }
     }
 }

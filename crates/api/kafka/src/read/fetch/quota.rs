@@ -55,12 +55,8 @@ impl ReadQuotas {
             let bytes: usize = written_batches(one.records()).map(|batch| batch.payload_bytes).sum();
             self.0.entry(one.cursor.key.0).and_modify(|it| it.bytes += bytes);
         }
-        // All are checked before any is charged, or the first topic would starve the others under the same quota.
-        for it in self.0.values_mut() {
-            it.is_refused = it.bytes > 0 && pause_of(meter, &it.topic).is_some();
-        }
-        for it in self.0.values().filter(|it| it.bytes > 0 && !it.is_refused) {
-            let _ = meter.charge(Flow::Read, &it.topic.stream.name, it.bytes);
+        for it in self.0.values_mut().filter(|it| it.bytes > 0) {
+            it.is_refused = meter.admit(Flow::Read, &it.topic.stream.name, it.bytes).is_err();
         }
         for one in wanted.iter_mut().filter(|one| self.0[&one.cursor.key.0].is_refused) {
             one.truncate(0);
