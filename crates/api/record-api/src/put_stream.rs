@@ -16,7 +16,7 @@ use thalweg_quotas::Meter;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::heartbeats::{self, Waits};
 use crate::request::{bytes_of, failure};
@@ -89,15 +89,22 @@ async fn run(
     let mut writes = JoinSet::new();
     // Declared last, so that it is dropped before the writes are cancelled.
     let call = Call { turns: Turns::default(), waits: waits.clone(), accepts_partial };
-    loop {
+    let ended = loop {
         let mut slot = slots.clone().acquire_owned().await.ok();
         while writes.try_join_next().is_some() {}
         while writes.len() >= UNFINISHED_MAX {
             writes.join_next().await;
         }
-        // An error means that the connection broke.
-        let Ok(message) = requests.message().await else { return Ok(()) };
-        let Some(request) = message else { break };
+        let request = match requests.message().await {
+            Ok(Some(request)) => request,
+            Ok(None) => break Ok(()),
+            // The earlier requests are answered first, so the client can tell which one was refused.
+            Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
+                break Err(WireError::new(Reason::InvalidArgument, status.message()));
+            }
+            // The connection broke.
+            Err(_) => return Ok(()),
+        };
         let (number, now) = (request.number, Instant::now());
         let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
         last_arrival = now;
@@ -128,7 +135,7 @@ async fn run(
                     .await;
             }
         }
-    }
+    };
     while writes.join_next().await.is_some() {}
-    Ok(())
+    ended
 }

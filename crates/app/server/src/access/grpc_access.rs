@@ -54,7 +54,8 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tracing::Instrument;
 
-use crate::ports::connection_memory::grpc_answers;
+use crate::ports::connection_memory::{Connection, grpc_answers};
+use crate::ports::grpc_requests::{self, MessageMemory};
 use audit_note::AuditNote;
 pub(crate) use by_address::CallerAddress;
 use by_address::{AddressDecision, AddressRule};
@@ -93,6 +94,12 @@ struct Authorized {
     stream: Option<String>,
     /// Ends the call early.
     end: Option<open_call::CallEnd>,
+}
+
+/// Whose memory a call uses, and what it holds until its response begins.
+struct Admitted {
+    tenant: Option<Arc<str>>,
+    _message: MessageMemory,
 }
 
 impl GrpcAccess {
@@ -161,11 +168,11 @@ impl GrpcAccess {
         let named = named_key(request.headers());
         let note = AuditNote::attach(&mut request);
         match self.check_caller(request).await {
-            Ok(Authorized { mut request, key, stream, end }) => {
+            Ok((Authorized { mut request, key, stream, end }, Admitted { tenant, _message })) => {
                 // With `auth = off` no key is verified, but what a front has counted must not be counted again.
                 let of_node = named.as_deref().filter(|named| *named == NODE_KEY);
-                request.extensions_mut().insert(self.access.meter(key.as_deref().or(of_node)));
-                let tenant = self.assign_tenant(&request, key.as_deref());
+                let connection = request.extensions().get::<Arc<Connection>>().map(|connection| connection.id());
+                request.extensions_mut().insert(self.access.meter(key.as_deref().or(of_node)).for_reader(connection));
                 let answer = origin.run(grpc_answers::serve(services, request, tenant));
                 let response = match end {
                     Some(end) => end.limit(answer).await,
@@ -218,7 +225,7 @@ impl GrpcAccess {
         Ok(())
     }
 
-    async fn check_caller(&self, request: Request) -> Result<Authorized, WireError> {
+    async fn check_caller(&self, request: Request) -> Result<(Authorized, Admitted), WireError> {
         let connection = request.extensions().get::<CallerAddress>();
         let key = self.identify(request.uri().path(), request.headers(), connection).await?;
         if let Some(signer) = &key {
@@ -227,6 +234,13 @@ impl GrpcAccess {
         if key.is_none() && is_from_page(request.headers()) {
             return Err(WireError::new(Reason::PermissionDenied, "the gRPC API does not accept calls from web pages"));
         }
+        // Rights may depend on the message, so its memory is counted first.
+        let tenant = self.assign_tenant(&request, key.as_deref());
+        let (request, message) = grpc_requests::admit(request, tenant.as_deref());
+        Ok((self.check_rights(key, request).await?, Admitted { tenant, _message: message }))
+    }
+
+    async fn check_rights(&self, key: Option<String>, request: Request) -> Result<Authorized, WireError> {
         if let Some(shown) = request.headers().get(GRANT_HEADER).filter(|_| key.as_deref() == Some(NODE_KEY)) {
             return self.confine(Grant::read(shown.to_str().unwrap_or_default()), request).await;
         }

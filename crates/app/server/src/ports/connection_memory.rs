@@ -51,6 +51,7 @@ pub(crate) struct ConnectionMemory {
     files: Share,
     grpc_answers: Share,
     read_ahead: Share,
+    requests: Share,
     open: Mutex<BTreeMap<u64, Weak<Connection>>>,
     /// Held while victims are selected, so that two tasks do not close connections for the same excess.
     evicting: Mutex<()>,
@@ -112,6 +113,7 @@ impl ConnectionMemory {
             files: memory.pool(OPEN_FILES, descriptors::clients_max()),
             grpc_answers: memory.pool("grpc_answers", memory_bytes / 8),
             read_ahead: memory.share(Purpose::ReadAhead).clone(),
+            requests: memory.share(Purpose::Requests).clone(),
             open: Mutex::default(),
             evicting: Mutex::default(),
             ticks: AtomicU64::default(),
@@ -222,7 +224,17 @@ impl Connection {
         charge
     }
 
-    fn evict(&self) {
+    /// Distinguishes the connections of this node.
+    pub(crate) fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The share for requests that are too large to count for their connection.
+    pub(super) fn requests(&self) -> &Share {
+        &self.node.requests
+    }
+
+    pub(super) fn evict(&self) {
         self.release();
         self.evicted.cancel();
     }

@@ -11,6 +11,7 @@ pub(crate) mod admin;
 pub(crate) mod connection_memory;
 mod gathered_writes;
 pub(crate) mod grpc;
+pub(crate) mod grpc_requests;
 pub(crate) mod gzip;
 pub(crate) mod in_process;
 pub(crate) mod open_requests;

@@ -5,6 +5,7 @@
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use thalweg_proto::errors::{Reason, WireError};
+use tonic::Status;
 
 /// The largest message of a call that is not about records: the limit of the services.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -21,7 +22,9 @@ pub(super) async fn peek(request: Request) -> Result<(Bytes, Request), WireError
 pub(super) async fn peek_if_readable(request: Request) -> Result<(Result<Bytes, WireError>, Request), WireError> {
     let (parts, body) = request.into_parts();
     let whole = to_bytes(body, PREFIX_BYTES + MESSAGE_BYTES_MAX).await;
-    let whole = whole.map_err(|error| invalid(&format!("the request is incomplete or too large: {error}")))?;
+    let whole = whole.map_err(|error| {
+        invalid(&format!("the request is incomplete or too large: {}", Status::from_error(error.into()).message()))
+    })?;
     Ok((message_of(&whole), Request::from_parts(parts, Body::from(whole))))
 }
 

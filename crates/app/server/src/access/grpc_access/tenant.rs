@@ -10,7 +10,7 @@ use super::{GrpcAccess, named_key};
 use crate::ports::connection_memory::Connection;
 
 impl GrpcAccess {
-    /// Assigns the connection of an authorized call to its tenant. Nodes have none, because a front has already counted
+    /// Assigns the connection of an identified caller to its tenant. Nodes have none, because a front has already counted
     /// what it does for a client.
     pub(super) fn assign_tenant(&self, request: &Request, signer: Option<&str>) -> Option<Arc<str>> {
         let connection = request.extensions().get::<Arc<Connection>>()?;

@@ -1,0 +1,297 @@
+//! Keeps gRPC requests from expanding beyond the memory budget.
+//!
+//! ```text
+//!   whole message ──► wait for memory, decompress ──► wait for memory for its lists ──► access control, service
+//! ```
+//! A connection is charged for the bytes that arrive. This module counts what a message adds to them when it is
+//! decompressed and decoded, in the share that the other APIs use for their requests.
+//!
+//! Holds: services and access control see only plain messages. Nothing is read before they ask for it, so a call that is
+//! refused by its method costs nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use axum::extract::Request;
+use bytes::BytesMut;
+use futures::{TryStreamExt, stream};
+use parking_lot::Mutex;
+use thalweg_memory::{Reservation, Share};
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::expansion::RequestShape;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use super::connection_memory::bodies::PREFIX_BYTES;
+use super::connection_memory::{Charge, Connection};
+use super::gzip::{self, COMPRESSED_FLAG, ENCODING_HEADER, framed_len};
+
+const MIB: usize = 1024 * 1024;
+/// The largest message that any service accepts, and the largest that may be sent compressed.
+const MESSAGE_BYTES_MAX: usize = 32 * MIB;
+const DECOMPRESSED_BYTES_MAX: usize = 16 * MIB;
+/// What the lists of a message may take on the smallest node. A large node allows half of its share for requests.
+const LISTS_BYTES_MIN: usize = 32 * MIB;
+/// A message that expands by less only counts for its connection, so that ordinary requests never wait.
+const SMALL_BYTES: usize = 256 * 1024;
+/// How long a call may hold memory before it has to yield to another tenant.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// The memory of a call's message. The caller keeps it until the response begins, as a unary handler keeps its message.
+#[derive(Clone, Default)]
+pub(crate) struct MessageMemory(Arc<Mutex<Option<Held>>>);
+
+enum Held {
+    Small { _charge: Charge },
+    Large { _reserved: Reservation, _watch: AbortOnDropHandle<()> },
+}
+
+/// Makes the messages of a call plain, and counts them for `tenant`. Calls of nodes have no tenant.
+pub(crate) fn admit(mut request: Request, tenant: Option<&str>) -> (Request, MessageMemory) {
+    let is_gzip = request.headers().get(ENCODING_HEADER).is_some_and(|encoding| encoding == "gzip");
+    if is_gzip {
+        request.headers_mut().remove(ENCODING_HEADER);
+    }
+    let payer = tenant.zip(request.extensions().get::<Arc<Connection>>());
+    let payer = payer.map(|(tenant, it)| Payer { share: it.requests().for_tenant(tenant), connection: it.clone() });
+    let memory = MessageMemory::default();
+    if payer.is_none() && !is_gzip {
+        return (request, memory);
+    }
+    let shape = RequestShape::of(request.uri().path());
+    let (parts, body) = request.into_parts();
+    let frames = Frames { body: body.into_data_stream(), unread: Bytes::new() };
+    let messages = Messages { frames, is_gzip, shape, payer, memory: memory.clone(), is_first: true };
+    let body = Body::from_stream(stream::try_unfold(messages, |mut messages| async move {
+        messages.next().await.map(|message| message.map(|message| (message, messages)))
+    }));
+    (Request::from_parts(parts, body), memory)
+}
+
+struct Payer {
+    connection: Arc<Connection>,
+    share: Share,
+}
+
+impl Payer {
+    /// Until the memory is free, the call reads no further request.
+    async fn wait_for(&self, reserved: &mut Option<Reservation>, bytes: usize) {
+        if bytes > SMALL_BYTES {
+            reserved.get_or_insert_with(|| self.share.empty()).grow(bytes).await;
+        }
+    }
+
+    fn hold(&self, reserved: Option<Reservation>, bytes: usize) -> Held {
+        let Some(reserved) = reserved else { return Held::Small { _charge: self.connection.charge(bytes) } };
+        let (share, connection) = (self.share.clone(), self.connection.clone());
+        // A handler may wait for a quota or for a shard, and cannot give its message back.
+        let watch = tokio::spawn(async move {
+            share.crowding_out_after(GRACE).await;
+            connection.evict();
+        });
+        Held::Large { _reserved: reserved, _watch: AbortOnDropHandle::new(watch) }
+    }
+}
+
+struct Messages {
+    frames: Frames,
+    is_gzip: bool,
+    /// `None` for the standard services for health and reflection, whose requests have no lists.
+    shape: Option<RequestShape>,
+    payer: Option<Payer>,
+    memory: MessageMemory,
+    is_first: bool,
+}
+
+impl Messages {
+    /// The next plain message with its prefix.
+    async fn next(&mut self) -> Result<Option<Bytes>, axum::Error> {
+        let is_streaming = self.shape.is_none_or(|shape| shape.is_streaming);
+        if is_streaming {
+            // The service asks for the next message once it has counted the previous one itself.
+            self.memory.0.lock().take();
+        }
+        let Some(mut message) = self.frames.next_message().await? else { return Ok(None) };
+        if !std::mem::take(&mut self.is_first) && !is_streaming {
+            return Err(invalid("the request must have exactly one message".to_owned()));
+        }
+        let (mut reserved, mut bytes) = (None, 0);
+        if self.is_gzip && message[0] == COMPRESSED_FLAG {
+            bytes = gzip::plain_bytes(&message);
+            if bytes > DECOMPRESSED_BYTES_MAX {
+                return Err(invalid(too_large(bytes, DECOMPRESSED_BYTES_MAX)));
+            }
+            if let Some(payer) = &self.payer {
+                payer.wait_for(&mut reserved, bytes).await;
+            }
+            let damaged = || invalid("a compressed message is not a single valid gzip stream".to_owned());
+            message = gzip::decompressed(message).await?.ok_or_else(damaged)?;
+        }
+        let Some(payer) = &self.payer else { return Ok(Some(message)) };
+        // The service refuses a message with any other flag.
+        if let Some(shape) = self.shape.filter(|_| message[0] == 0) {
+            bytes += lists_bytes(shape, &message[PREFIX_BYTES..], &payer.share)?;
+        }
+        payer.wait_for(&mut reserved, bytes).await;
+        *self.memory.0.lock() = Some(payer.hold(reserved, bytes));
+        Ok(Some(message))
+    }
+}
+
+fn lists_bytes(shape: RequestShape, message: &[u8], share: &Share) -> Result<usize, axum::Error> {
+    let bytes = shape.expansion(message).map_err(|error| axum::Error::new(Status::from(error)))?;
+    if bytes <= LISTS_BYTES_MIN || bytes <= share.limit_bytes() / 2 {
+        return Ok(bytes);
+    }
+    Err(invalid(format!(
+        "the request has so many records or other elements that it would need {} MiB of memory: send smaller requests",
+        bytes / MIB
+    )))
+}
+
+/// Cuts a body into its messages.
+struct Frames {
+    body: BodyDataStream,
+    /// The rest of the last frame.
+    unread: Bytes,
+}
+
+impl Frames {
+    /// The next message with its prefix. It is copied only if it spans frames.
+    async fn next_message(&mut self) -> Result<Option<Bytes>, axum::Error> {
+        let mut message = BytesMut::new();
+        loop {
+            if self.unread.is_empty() {
+                // An idle call must not keep the allocation of its last frame.
+                self.unread = Bytes::new();
+                match self.body.try_next().await? {
+                    Some(frame) => self.unread = frame,
+                    None if message.is_empty() => return Ok(None),
+                    None => return Err(invalid("the request ends inside a message".to_owned())),
+                }
+            }
+            let whole = framed_len(&self.unread).filter(|length| message.is_empty() && *length <= self.unread.len());
+            if let Some(length) = whole {
+                return Ok(Some(self.unread.split_to(length)));
+            }
+            let missing = framed_len(&message).unwrap_or(PREFIX_BYTES) - message.len();
+            // Pages that are never written cost no memory.
+            message.reserve(missing);
+            message.extend_from_slice(&self.unread.split_to(missing.min(self.unread.len())));
+            match framed_len(&message) {
+                Some(length) if length == message.len() => return Ok(Some(message.freeze())),
+                Some(length) if length > PREFIX_BYTES + MESSAGE_BYTES_MAX => {
+                    let text = too_large(length - PREFIX_BYTES, MESSAGE_BYTES_MAX);
+                    return Err(axum::Error::new(Status::out_of_range(text)));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn too_large(bytes: usize, bytes_max: usize) -> String {
+    format!("a message of {bytes} bytes is too large for the maximum of {bytes_max}: send smaller requests")
+}
+
+fn invalid(text: String) -> axum::Error {
+    axum::Error::new(Status::from(WireError::new(Reason::InvalidArgument, text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::to_bytes;
+    use futures::FutureExt;
+    use thalweg_memory::{Budget, MEMORY_BYTES_MIN, Purpose};
+    use thalweg_proto::encode;
+    use thalweg_proto::v1::{PutRecord, PutRequest};
+
+    use super::*;
+    use crate::ports::connection_memory::ConnectionMemory;
+    use crate::ports::gzip::{compress, compress_frame, with_prefix};
+
+    const PUT: &str = "/thalweg.v1.PlainRecordService/Put";
+    const PUT_STREAM: &str = "/thalweg.v1.PlainRecordService/PutStream";
+
+    fn put(records: usize, data_bytes: usize) -> Bytes {
+        let record = PutRecord { data: vec![7; data_bytes].into(), ..PutRecord::default() };
+        let request = PutRequest { records: vec![record; records], ..PutRequest::default() };
+        with_prefix([&[0; PREFIX_BYTES][..], &encode(&request)].concat(), 0)
+    }
+
+    struct Node {
+        requests: Share,
+        connection: Arc<Connection>,
+    }
+
+    impl Node {
+        fn smallest() -> Node {
+            let budget = Budget::new(MEMORY_BYTES_MIN, 0);
+            let connection = ConnectionMemory::new(&budget).admit([127, 0, 0, 1].into());
+            Node { requests: budget.share(Purpose::Requests).clone(), connection }
+        }
+
+        fn call(&self, method: &str, wire: &[u8], piece_bytes: usize) -> (Body, MessageMemory) {
+            let pieces = Vec::from_iter(wire.chunks(piece_bytes).map(|piece| Ok::<_, Status>(piece.to_vec())));
+            let request = Request::post(method).header(ENCODING_HEADER, "gzip").extension(self.connection.clone());
+            let (request, memory) = admit(request.body(Body::from_stream(stream::iter(pieces))).unwrap(), Some("a"));
+            (request.into_body(), memory)
+        }
+
+        async fn refusal(&self, method: &str, wire: &[u8]) -> Status {
+            Status::from_error(to_bytes(self.call(method, wire, 1_000).0, usize::MAX).await.unwrap_err().into())
+        }
+    }
+
+    #[tokio::test]
+    async fn any_mix_of_messages_survives_any_framing() {
+        let plain = [put(0, 0), put(1, 100_000), put(1, 1), put(3, 600), put(0, 0)].concat();
+        let wire = compress_frame(plain.clone().into());
+        assert!(wire.len() < 1_000);
+        for (wire, piece_bytes) in
+            [&wire[..], &plain].into_iter().flat_map(|it| [1, 4, 5, 6, 999, MIB].map(|n| (it, n)))
+        {
+            let (body, _) = Node::smallest().call(PUT_STREAM, wire, piece_bytes);
+            assert_eq!(to_bytes(body, usize::MAX).await.unwrap(), plain);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_too_large_misstates_its_size_or_is_cut_is_refused() {
+        let good = compress(&[7; 1_000]).unwrap();
+        let stating = |bytes: u32| [&good[..good.len() - 4], &bytes.to_le_bytes()].concat();
+        let twice = with_prefix([&good[..], &good[PREFIX_BYTES..]].concat(), COMPRESSED_FLAG).to_vec();
+        for bad in [stating(999), stating(1_001), stating(u32::MAX), good[..9].to_vec(), twice, vec![1, 0, 0, 0, 0]] {
+            let status = Node::smallest().refusal("/other", &bad).await;
+            assert_eq!(WireError::from_status(&status).reason, Reason::InvalidArgument);
+        }
+        assert_eq!(Node::smallest().refusal(PUT, &[0, 9, 0, 0, 0]).await.code(), tonic::Code::OutOfRange);
+        let status = Node::smallest().refusal(PUT, &[put(1, 1), put(1, 1)].concat()).await;
+        assert!(status.message().contains("exactly one message"), "{status}");
+    }
+
+    #[tokio::test]
+    async fn a_message_with_too_many_elements_is_refused_before_it_is_decoded() {
+        let empty_records = with_prefix([&[0; PREFIX_BYTES][..], &[0x12, 0].repeat(400_000)].concat(), 0);
+        let status = Node::smallest().refusal(PUT, &compress_frame(empty_records)).await;
+        assert!(status.message().contains("send smaller requests"), "{status}");
+    }
+
+    #[tokio::test]
+    async fn a_large_message_waits_for_memory_and_keeps_it_until_it_is_handled() {
+        let node = Node::smallest();
+        for (method, is_kept) in [(PUT, true), (PUT_STREAM, false)] {
+            let taken = node.requests.reserve(node.requests.limit_bytes()).await;
+            assert!(to_bytes(node.call(method, &put(100, 100), MIB).0, usize::MAX).await.is_ok());
+            let (body, memory) = node.call(method, &compress_frame(put(4, MIB)), MIB);
+            let mut reading = Box::pin(to_bytes(body, usize::MAX));
+            assert!((&mut reading).now_or_never().is_none() && node.requests.waiting() == 1);
+            drop(taken);
+            reading.await.unwrap();
+            assert_eq!(node.requests.used_bytes() > 4 * MIB, is_kept, "{method}");
+            drop(memory);
+            assert_eq!(node.requests.used_bytes(), 0);
+        }
+    }
+}
