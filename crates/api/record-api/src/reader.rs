@@ -57,8 +57,8 @@ pub(crate) async fn serve(
     zone: CallerZone,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
-    let stream = find_stream(&node, &stream_name(&request.stream_name)?).await?;
-    permit.check(stream.id, RecordUse::Read)?;
+    let name = stream_name(&request.stream_name)?;
+    let stream = permit.find(&name, RecordUse::Read, find_stream(&node, &name)).await?;
     if request.stream_id != 0 && request.stream_id != stream.id.0 {
         let text = format!(
             "the positions belong to an earlier stream named `{}`: start again without `positions` and `stream_id`",

@@ -40,8 +40,8 @@ pub(crate) async fn serve(
     permit: &CallerPermit,
     request: SeekPartitionRequest,
 ) -> Result<SeekPartitionResponse, WireError> {
-    let found = find_stream(node, &stream_name(&request.stream_name)?).await?;
-    permit.check(found.id, RecordUse::Read)?;
+    let name = stream_name(&request.stream_name)?;
+    let found = permit.find(&name, RecordUse::Read, find_stream(node, &name)).await?;
     // The partition may have been added at another node a moment ago.
     let has_partition = |stream: &Stream| stream.settings.partitions.is_some_and(|all| request.partition < all.0);
     let catalog =

@@ -93,8 +93,8 @@ impl Shared {
             Reason::Unavailable => NotAccepted::Call(error),
             _ => NotAccepted::Request(error),
         };
-        let stream = find_stream(&self.node, &put.stream).await.map_err(not_accepted)?;
-        permit.check(stream.id, RecordUse::Append).map_err(not_accepted)?;
+        let lookup = find_stream(&self.node, &put.stream);
+        let stream = permit.find(&put.stream, RecordUse::Append, lookup).await.map_err(not_accepted)?;
         put.refuse_above(stream.record_bytes_max as usize);
         // A trace alone is not worth waiting for the feature level.
         let knows_headers = match put.needs(BatchFormat::Extended) {

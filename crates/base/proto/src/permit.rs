@@ -7,7 +7,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use thalweg_types::{StreamId, UnixMillis};
+use thalweg_catalog::Stream;
+use thalweg_types::{StreamId, StreamName, UnixMillis};
 
 use crate::errors::{Reason, WireError};
 
@@ -50,6 +51,11 @@ pub enum Shown<'a> {
 pub trait Permit: Send + Sync + 'static {
     /// Returns the reason if the caller may not do this with the stream, as of now.
     fn check(&self, stream: StreamId, record_use: RecordUse<'_>) -> Result<(), WireError>;
+
+    /// The same for a name that has not been looked up, so that a refusal does not reveal whether the stream exists.
+    fn check_name(&self, _name: &StreamName, _record_use: RecordUse<'_>) -> Result<(), WireError> {
+        Ok(())
+    }
 
     /// Returns the reason if the caller may not perform the action of its call with this function.
     fn check_function(&self, name: &str) -> Result<(), WireError>;
@@ -99,6 +105,24 @@ impl CallerPermit {
     /// Returns the reason if the caller may not do this with the stream, as of now.
     pub fn check(&self, stream: StreamId, record_use: RecordUse<'_>) -> Result<(), WireError> {
         self.ask(|permit| permit.check(stream, record_use))
+    }
+
+    /// Looks up a stream for a caller who may use it like this. For any other caller, the refusal is the same whether
+    /// or not the stream exists.
+    pub async fn find<S: AsRef<Stream>>(
+        &self,
+        name: &StreamName,
+        record_use: RecordUse<'_>,
+        lookup: impl Future<Output = Result<S, WireError>>,
+    ) -> Result<S, WireError> {
+        self.check_name(name, record_use)?;
+        let found = lookup.await?;
+        self.check(found.as_ref().id, record_use).map(|()| found)
+    }
+
+    /// The first step of [`find`](Self::find).
+    pub fn check_name(&self, name: &StreamName, record_use: RecordUse<'_>) -> Result<(), WireError> {
+        self.ask(|permit| permit.check_name(name, record_use))
     }
 
     /// Returns the reason if the caller may not perform the action of its call with this function.

@@ -92,7 +92,7 @@ impl TriggerApi {
             None => self.node.outgoing.check(&definition.url).map_err(invalid)?,
         }
         if let Some(letters) = &definition.dead_letters {
-            permit.check(self.jobs.stream(letters).await?.id, RecordUse::Append)?;
+            permit.find(letters, RecordUse::Append, self.jobs.stream(letters)).await?;
             if leads_to(&self.parts.node.catalog.borrow(), letters, &stream.name) {
                 return Err(invalid(format!(
                     "other triggers would route dead letters from `{letters}` back to this trigger in an endless \

@@ -101,8 +101,7 @@ async fn join(
     });
     let _open = context.parts.worker_calls.begin().ok_or(CallsEnd::Stopping)?;
     // A caller that may not read the stream does not learn which groups it has.
-    let known = context.parts.node.catalog.borrow().stream(&stream).map(|known| known.id);
-    known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
+    permit.check_name(&stream, RecordUse::Read)?;
     permit.check_group(&join.group)?;
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;

@@ -12,7 +12,7 @@ use thalweg_types::StreamName;
 use super::audit_note::AuditNote;
 use super::granted::GrantPermit;
 use super::open_call::CallEnd;
-use super::records::RecordPermit;
+use super::records::{RecordPermit, ReliedOn};
 use super::required::RequiredPermission;
 use super::{Authorized, GrpcAccess, jobs, message, methods, refused};
 
@@ -22,16 +22,17 @@ impl GrpcAccess {
         let caller = Caller::new(&key, request.extensions().get::<Peer>().copied());
         let (required, mut request) = required_by(request).await?;
         let found = self.stream_of(&required).await;
+        // A service asks the permit about further streams, such as that for the dead letters of a trigger.
+        let permit =
+            RecordPermit::new(caller.clone(), self.access.clone(), self.image.clone()).doing(&required.actions);
         // It begins before the check, so that it misses no change of the catalog.
-        let end = self.end_of(request.uri().path(), &caller, &required);
+        let end = self.end_of(request.uri().path(), &caller, &required, permit.relied_on());
         let stream = found.as_ref().ok().and_then(|name| valid(name.as_deref()));
         check(&self.access, &caller, &required, stream.as_ref()).map_err(|why| refusal_of(&required, why))?;
         if let Some((id, patch)) = required.key_patch.as_deref() {
             let denied = |why: String| WireError::new(Reason::PermissionDenied, why);
             self.access.authorize_key_patch(&caller, id, patch).map_err(denied)?;
         }
-        // A service asks the permit about further streams, such as that for the dead letters of a trigger.
-        let permit = RecordPermit::new(caller, self.access.clone(), self.image.clone()).doing(&required.actions);
         request.extensions_mut().insert(CallerPermit::new(permit));
         Ok(Authorized { request, key: Some(key), stream: found?, end })
     }
@@ -54,21 +55,31 @@ impl GrpcAccess {
         }
     }
 
-    /// While a call is open, the name of its job may pass to a job of another stream.
-    fn end_of(&self, method: &str, caller: &Caller, required: &RequiredPermission) -> Option<CallEnd> {
+    fn end_of(
+        &self,
+        method: &str,
+        caller: &Caller,
+        required: &RequiredPermission,
+        relied_on: ReliedOn,
+    ) -> Option<CallEnd> {
         let (access, known, required) = (self.access.clone(), caller.clone(), required.clone());
-        let check_again = move || {
-            let catalog = access.catalog();
-            let stream = match (&required.job, &required.stream) {
-                (Some((kind, name)), _) => catalog.find_job(*kind, name).map(|(stream, _)| stream),
-                (None, Some(name)) => valid(Some(name)).and_then(|name| catalog.stream(&name)),
-                (None, None) => return check(&access, &known, &required, None),
-            };
-            // The service reports what was deleted.
-            stream.map_or(Ok(()), |stream| check(&access, &known, &required, Some(&stream.name)))
+        let check_all = move || {
+            relied_on.all().iter().chain([&required]).try_for_each(|required| check_again(&access, &known, required))
         };
-        CallEnd::of(method, self.access.revoked(caller, check_again))
+        CallEnd::of(method, self.access.revoked(caller, check_all))
     }
+}
+
+/// While a call is open, the name of its job may pass to a job of another stream.
+fn check_again(access: &Access, caller: &Caller, required: &RequiredPermission) -> Result<(), NotAuthorized> {
+    let catalog = access.catalog();
+    let stream = match (&required.job, &required.stream) {
+        (Some((kind, name)), _) => catalog.find_job(*kind, name).map(|(stream, _)| stream),
+        (None, Some(name)) => valid(Some(name)).and_then(|name| catalog.stream(&name)),
+        (None, None) => return check(access, caller, required, None),
+    };
+    // The service reports what was deleted.
+    stream.map_or(Ok(()), |stream| check(access, caller, required, Some(&stream.name)))
 }
 
 /// The readers and the producers of a client share one watch of a stream's routing, so its refusal has a text for each.
@@ -101,7 +112,7 @@ async fn required_by(request: Request) -> Result<(RequiredPermission, Request), 
     Ok((required, request))
 }
 
-fn check(
+pub(super) fn check(
     access: &Access,
     caller: &Caller,
     required: &RequiredPermission,
