@@ -74,10 +74,13 @@ pub struct Compaction {
     /// The settings.
     pub options: Options,
     /// Replaces the problems that the node reports about compaction.
-    pub set_problems: Box<dyn Fn(Vec<String>) + Send + Sync>,
+    pub set_problems: Box<dyn Fn(Vec<TopicProblem>) + Send + Sync>,
     /// Receives the figures.
     pub report: Arc<Report>,
 }
+
+/// A text for operators, and the topic that it names.
+pub type TopicProblem = (thalweg_types::StreamId, String);
 
 impl Compaction {
     /// Compacts the shards that this node leads, for as long as it runs.

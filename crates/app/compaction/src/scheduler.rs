@@ -180,20 +180,23 @@ impl Scheduler {
         report.due_shards.store(rounds().count() as u64, Ordering::Relaxed);
         report.overdue_seconds.store(overdue_seconds, Ordering::Relaxed);
         report.failing_shards.store(failing().count() as u64, Ordering::Relaxed);
-        let failures = failing().map(|(task, error)| format!("compaction of {} is failing: {error}", task.name()));
+        let failures = failing().map(|(task, error)| task.problem(&format!("is failing: {error}")));
         let overdue =
             oldest.filter(|task| task.error.is_none() && overdue_seconds >= OVERDUE_HOURS * 3_600).map(|task| {
-                format!(
-                    "compaction of {} has been due for more than {OVERDUE_HOURS} hours: add shards or nodes, or raise \
-                 `memory_bytes` and `compaction_memory_bytes`",
-                    task.name()
-                )
+                task.problem(&format!(
+                    "has been due for more than {OVERDUE_HOURS} hours: add shards or nodes, or raise `memory_bytes` and \
+                     `compaction_memory_bytes`"
+                ))
             });
         (self.compaction.set_problems)(failures.take(PROBLEMS_MAX).chain(overdue).collect());
     }
 }
 
 impl Task {
+    fn problem(&self, what: &str) -> crate::TopicProblem {
+        (self.shard.stream.id, format!("compaction of {} {what}", self.name()))
+    }
+
     fn name(&self) -> String {
         format!("{} of topic `{}`", self.shard.log.spec().shard, self.shard.stream.name)
     }

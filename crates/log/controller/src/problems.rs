@@ -22,7 +22,7 @@ use crate::NodeProblems;
 /// An error of which not every caller may see everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DetailedProblem {
-    /// The id and the name of its stream. Only callers who may see the stream learn the name.
+    /// The id and the name of its stream. Only callers who may see the stream see the problem.
     pub stream: Option<(StreamId, String)>,
     /// Set if several nodes report the same problem, which is then shown once.
     pub subject: Option<String>,
@@ -79,6 +79,12 @@ impl Problem {
         self.0.keys_in_memory.contains(&u64::from_be_bytes(key.0))
     }
 
+    /// Whether the problem is the caller's: one of another team's stream is not.
+    fn concerns(&self, permit: &CallerPermit) -> bool {
+        let streams = &self.0.affected_streams;
+        streams.is_empty() || streams.iter().any(|id| lists(permit, *id))
+    }
+
     /// The problem as the public API shows it to a caller.
     fn present(&self, node: NodeId, permit: &CallerPermit) -> NodeProblem {
         NodeProblem { node_id: node.0, topic: self.0.topic, is_warning: self.0.is_warning, text: self.shown_to(permit) }
@@ -93,7 +99,7 @@ impl Problem {
             }
             peer::Problem { text, .. } => format!("{text}. An administrator's `thalweg status` shows the remedy"),
         };
-        if self.0.stream_id.is_some_and(|id| permit.covers(Shown::Stream(StreamId(id)))) {
+        if self.0.stream_id.is_some_and(|id| lists(permit, id)) {
             return format!("stream `{}`: {text}", self.0.stream_name);
         }
         let Some(tenant) = &self.0.tenant else { return text.clone() };
@@ -106,11 +112,18 @@ impl Problem {
     }
 }
 
+fn lists(permit: &CallerPermit, stream: u64) -> bool {
+    permit.covers(Shown::Action("ListStreams", Some(StreamId(stream))))
+}
+
 /// The problems of all nodes as the public API shows them to a caller. Of those with one subject, only the first is shown.
 pub(crate) fn present(problems: &NodeProblems, permit: &CallerPermit) -> Vec<NodeProblem> {
     let mut subjects = BTreeSet::new();
     let all = problems.iter().flat_map(|(node, of_node)| of_node.iter().map(move |problem| (*node, problem)));
-    all.filter(|(_, Problem(problem))| problem.subject.is_empty() || subjects.insert((problem.topic, &problem.subject)))
+    all.filter(|(_, problem)| problem.concerns(permit))
+        .filter(|(_, Problem(problem))| {
+            problem.subject.is_empty() || subjects.insert((problem.topic, &problem.subject))
+        })
         .map(|(node, problem)| problem.present(node, permit))
         .collect()
 }
@@ -180,7 +193,17 @@ impl Problems {
             let (stream_id, stream_name) = stream.map(|(id, name)| (id.0, name)).unzip();
             let Problem(error) = Problem::new(topic, Severity::Error, text);
             let (stream_name, subject) = (stream_name.unwrap_or_default(), subject.unwrap_or_default());
-            Problem(peer::Problem { stream_id, stream_name, subject, admin_text, ..error })
+            let affected_streams = Vec::from_iter(stream_id);
+            Problem(peer::Problem { stream_id, stream_name, subject, admin_text, affected_streams, ..error })
+        });
+        self.replace(topic, problems.collect());
+    }
+
+    /// Sets all problems of a topic as errors, each of which only callers who may see one of its streams will see.
+    pub fn set_of_streams(&self, topic: Topic, problems: impl IntoIterator<Item = (Vec<StreamId>, String)>) {
+        let problems = problems.into_iter().map(|(streams, text)| {
+            let Problem(error) = Problem::new(topic, Severity::Error, text);
+            Problem(peer::Problem { affected_streams: streams.iter().map(|id| id.0).collect(), ..error })
         });
         self.replace(topic, problems.collect());
     }
@@ -303,7 +326,9 @@ mod tests {
         let of_nodes = NodeProblems::from([2, 3].map(|node| (NodeId(node), problems.all())));
         let shown = |permit| Vec::from_iter(present(&of_nodes, &permit).into_iter().map(|problem| problem.text));
         assert_eq!(shown(CallerPermit::everything()), ["stream `orders`: gap. Seek `billing`", "own", "own"]);
-        assert_eq!(shown(CallerPermit::new(OtherTeam))[0], "gap. An administrator's `thalweg status` shows the remedy");
+        assert_eq!(shown(CallerPermit::new(OtherTeam)), ["own", "own"]);
+        let text = problems.all()[0].shown_to(&CallerPermit::new(OtherTeam));
+        assert_eq!(text, "gap. An administrator's `thalweg status` shows the remedy");
     }
 
     #[test]

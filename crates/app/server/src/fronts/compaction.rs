@@ -15,7 +15,9 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         host: parts.core.host().clone(),
         node: parts.node.clone(),
         options: parts.calling.compaction,
-        set_problems: Box::new(move |texts: Vec<String>| problems.set(Topic::Compaction, texts)),
+        set_problems: Box::new(move |found| {
+            problems.set_of_streams(Topic::Compaction, found.into_iter().map(|(topic, text)| (vec![topic], text)));
+        }),
         report: report.clone(),
     };
     Front::default().metrics(Some("compaction"), CompactionMetrics(report)).task(compaction.run())

@@ -97,7 +97,8 @@ impl Sizes {
             let limited = if leads { results.borrow().clone() } else { Vec::new() };
             let full = limited.iter().filter(|it| it.limit.refuses_at(it.bytes));
             let full: BTreeMap<StreamId, &Limited> = full.map(|it| (it.stream.id, it)).collect();
-            problems.set(Topic::FullStreams, problem(full.len()));
+            let ids = Vec::from_iter(full.keys().copied());
+            problems.set_of_streams(Topic::FullStreams, problem(full.len()).map(|text| (ids, text)));
             noted.retain(|id| full.contains_key(id));
             for Limited { stream, limit, bytes } in &limited {
                 if limit.drops_at(*bytes) && stream.expiry_paused_until(self.clock.now()).is_none() {
