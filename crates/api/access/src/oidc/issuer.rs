@@ -197,10 +197,7 @@ impl Issuer {
     async fn published_keys(&self, location: &Location, listed: &KeySet) -> Result<KeySet, String> {
         let Location::Kubernetes(_, folder) = location else { return Ok(KeySet::default()) };
         let own = self.client.get(&Location::File(folder.join("token"))).await?;
-        let lacks_key = |keys: &KeySet| {
-            Token::parse(own.trim()).is_ok_and(|own| matches!(keys.verify(&own), Err(TokenRefusal::UnknownKey(_))))
-        };
-        if !lacks_key(listed) {
+        if !Token::parse(own.trim()).is_ok_and(|own| matches!(listed.verify(&own), Err(TokenRefusal::UnknownKey(_)))) {
             return Ok(KeySet::default());
         }
         let fetching = async {
@@ -208,8 +205,8 @@ impl Issuer {
                 return Err("its name is not an https URL".to_owned());
             }
             let location = Location::Url(self.discover().await?.jwks_uri.clone());
-            let keys = KeySet::parse(&self.client.get(&location).await?)?;
-            if lacks_key(&keys) { Err("it lists only other keys".to_owned()) } else { Ok(keys) }
+            // These keys may lack that of the node's token too, if the issuer has withdrawn it.
+            KeySet::parse(&self.client.get(&location).await?)
         };
         fetching.await.map_err(|why| {
             format!(

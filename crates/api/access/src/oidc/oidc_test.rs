@@ -325,5 +325,12 @@ async fn the_public_issuer_is_asked_only_if_the_api_server_lacks_the_signing_key
             assert!(issuer.verify(&super::token::Token::parse(&token).unwrap()).await.is_ok());
         }
         assert_eq!(documents.fetches.load(Ordering::Relaxed) == 0, is_listed);
+        // The issuer withdraws the key that signed the node's own token.
+        let next = SigningKey::new("next");
+        *documents.key_set.lock() = Some(next.key_set());
+        sleep(Duration::from_secs(61)).await;
+        for (token, is_accepted) in [(&token, is_listed), (&next.token(json!({})), !is_listed)] {
+            assert_eq!(issuer.verify(&super::token::Token::parse(token).unwrap()).await.is_ok(), is_accepted);
+        }
     }
 }
