@@ -107,7 +107,7 @@ impl CrossZoneBytes {
         let mut logged = self.unknown_zones.lock();
         if logged.len() < UNKNOWN_ZONES_MAX && logged.insert(zone.clone()) {
             tracing::warn!(
-                zone,
+                zone = %thalweg_types::visible(&zone),
                 known = ?BTreeSet::from_iter(known()),
                 "no node is in a client's zone, so its reads cross zones: check its `zone` or `client.rack`"
             );

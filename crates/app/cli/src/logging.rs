@@ -1,5 +1,7 @@
 //! The log of nodes and of workers, on stderr.
 
+mod escaping;
+
 use std::fmt;
 use std::io::IsTerminal;
 
@@ -7,9 +9,12 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::filter::FilterExt;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::DefaultFields;
 use tracing_subscriber::layer::{Context, Filter, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
+
+use escaping::Escaping;
 
 /// Starts to log with the filter in `THALWEG_LOG`, or else with `usual`, but only errors of openraft
 /// itself. Lines are text on a terminal and JSON otherwise.
@@ -77,7 +82,10 @@ where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
     let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(to);
-    let lines = if people { lines.boxed() } else { lines.json().boxed() };
+    let lines = match people {
+        true => lines.fmt_fields(Escaping(DefaultFields::new())).boxed(),
+        false => lines.json().map_event_format(Escaping).boxed(),
+    };
     lines.with_filter(filter.and(SkipOrderlyShutdown))
 }
 
@@ -167,6 +175,24 @@ mod tests {
         }
         for same in ["", "info,thalweg::audit=off", "thalweg_aws_api=debug", "thalweg_gateways", "h2[thalweg_plain]"] {
             assert_eq!(with_current_targets(same), same);
+        }
+    }
+
+    #[test]
+    fn control_characters_are_escaped_in_messages_fields_and_spans() {
+        let sent = "a\nb\r\x1b[2J\u{9b}\u{202e}é";
+        for people in [true, false] {
+            let written = Written::default();
+            let to = written.clone();
+            let lines = lines(people, false, EnvFilter::new("info"), move || to.clone());
+            tracing::subscriber::with_default(Registry::default().with(lines), || {
+                tracing::info_span!("call", client = %sent).in_scope(|| tracing::warn!(zone = %sent, "from {sent}"));
+            });
+            let line = String::from_utf8(written.0.lock().unwrap().clone()).unwrap();
+            assert!(line.trim_end().chars().all(|it| it == 'é' || (' '..='~').contains(&it)), "{line:?}");
+            if !people {
+                assert_eq!(serde_json::from_str::<serde_json::Value>(&line).unwrap()["fields"]["zone"], sent);
+            }
         }
     }
 
