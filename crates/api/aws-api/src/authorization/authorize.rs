@@ -38,12 +38,12 @@ async fn authorized(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Su
         Ok(()) if known.is_complete => return Ok(known),
         // A stream or consumer that is missing here may have a policy that allows the request.
         Err(refused) if refused.denial == Denial::NotAllowed && known.lacks_a_policy() => {}
-        Err(refused) => return Err(denied(call, &known, &refused)),
+        Err(refused) => return Err(denied(gateway, call, &known, &refused)),
         Ok(()) => {}
     }
     bring_up_to_date(gateway).await?;
     let known = names.in_catalog(call, &gateway.catalog());
-    decide(gateway, call, &known).map_err(|refused| denied(call, &known, &refused))?;
+    decide(gateway, call, &known).map_err(|refused| denied(gateway, call, &known, &refused))?;
     Ok(known)
 }
 
@@ -54,7 +54,9 @@ fn decide(gateway: &Gateway, call: &Call, subject: &Subject) -> Result<(), NotAu
     subject.queue.iter().filter(|_| !only_looks).try_for_each(|queue| gateway.access().authorize_group(&caller, queue))
 }
 
-fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthorized) -> ApiError {
+/// The refusal names a stream only if the request does, or if a list would show it to the caller.
+fn denied(gateway: &Gateway, call: &Call, subject: &Subject, refused: &NotAuthorized) -> ApiError {
+    let resources = &subject.resources;
     let (account, operation, access_key) = (&call.account, &call.operation, &refused.key);
     let (resource, because) = match &refused.denial {
         Denial::ByPolicy { resource } => {
@@ -66,10 +68,12 @@ fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthori
             format!("because no identity-based policy allows the kinesis:{operation} action"),
         ),
     };
+    let is_listed = |stream| permit::is_listed(gateway, call, "ListStreams", stream);
+    let alias = subject.alias.as_deref().filter(|_| !resources.stream_name.as_ref().is_some_and(is_listed));
     let text = format!(
         "User: arn:aws:iam::{account}:user/{access_key} is not authorized to perform: kinesis:{operation} on resource: \
          {} {because}",
-        resource.unwrap_or("*")
+        alias.or(resource).unwrap_or("*")
     );
     ApiError::new(ErrorKind::AccessDenied, text)
 }
@@ -143,7 +147,7 @@ mod tests {
     fn refused(gateway: &Gateway, operation: Operation, input: &Struct) -> Option<String> {
         let call = Call { principal: Some("bound".to_owned()), ..testing::call(operation, "us-east-1") };
         let subject = ResourceNames::of(gateway, &call, input).in_catalog(&call, &gateway.catalog());
-        decide(gateway, &call, &subject).err().and_then(|refused| denied(&call, &subject, &refused).message)
+        decide(gateway, &call, &subject).err().and_then(|refused| denied(gateway, &call, &subject, &refused).message)
     }
 
     #[tokio::test]

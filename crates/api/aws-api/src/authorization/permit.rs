@@ -55,6 +55,24 @@ pub(crate) fn permit(
     Ok(())
 }
 
+/// Like [`permit`], for the stream of a `job` that the request names instead. The refusal names the stream only if a list
+/// would show it to the caller.
+pub(crate) fn permit_job(
+    gateway: &Gateway,
+    call: &Call,
+    actions: &[&[&str]],
+    stream: &StreamName,
+    job: &str,
+) -> Result<(), ApiError> {
+    permit(gateway, call, actions, Some(stream)).map_err(|refusal| match call.caller() {
+        Some(caller) if !is_listed(gateway, call, "ListStreams", stream) => denied(format!(
+            "access key `{}` does not allow {} on {job}: use an access key that may access its stream",
+            caller.key, call.operation
+        )),
+        _ => refusal,
+    })
+}
+
 /// Checks that the caller may use a function or a place, for a stream or by itself.
 pub(crate) fn permit_named(
     gateway: &Gateway,

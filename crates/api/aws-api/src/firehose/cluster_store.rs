@@ -26,7 +26,7 @@ use super::store::DeliveryStreams;
 use super::{ChosenPlaces, OWN_PREFIX, arn};
 use crate::actions::put::{NO_PARTITION_KEY, Written, drawn_hash_key};
 use crate::actions::{create_stream, encryption, put_records, started};
-use crate::authorization::permit::{is_listed, permit, permit_uses, uses_of};
+use crate::authorization::permit::{is_listed, permit, permit_job, permit_uses, uses_of};
 use crate::call::Call;
 use crate::resources::{freshness, target};
 use crate::{Gateway, failure};
@@ -102,6 +102,14 @@ impl<'a> ClusterStore<'a> {
     /// Checks that the caller may do to a stream what this operation does.
     fn permit(&self, stream: Option<&StreamName>) -> Result<(), ApiError> {
         permit(self.gateway, self.call, actions(self.operation), stream)
+    }
+
+    /// The same for the stream that a delivery stream reads. The request names it only if it is the delivery stream's own.
+    fn permit_source(&self, name: &str, stream: &StreamName) -> Result<(), ApiError> {
+        if self.own_stream(name).is_ok_and(|own| own == *stream) {
+            return self.permit(Some(stream));
+        }
+        permit_job(self.gateway, self.call, actions(self.operation), stream, &format!("the delivery stream `{name}`"))
     }
 
     /// The settings of the delivery, with what the client has said, and the login for its destination if one is given.
@@ -202,11 +210,11 @@ impl DeliveryStreams for ClusterStore<'_> {
         let mut found = self.lookup(&self.gateway.catalog(), name);
         // The permission is checked first: a refused caller costs no lookup in the cluster, and learns nothing.
         let stream = found.as_ref().map_or_else(|| self.own_stream(name), |found| Ok(found.stream.name.clone()))?;
-        self.permit(Some(&stream))?;
+        self.permit_source(name, &stream)?;
         if found.is_none() {
             freshness::bring_up_to_date(self.gateway).await?;
             found = self.lookup(&self.gateway.catalog(), name);
-            found.as_ref().map_or(Ok(()), |found| self.permit(Some(&found.stream.name)))?;
+            found.as_ref().map_or(Ok(()), |found| self.permit_source(name, &found.stream.name))?;
         }
         Ok(found.map(|found| found.delivery))
     }

@@ -21,7 +21,7 @@ use super::letters::{self, Letters};
 use super::mapping::{Mapping, Request, function_name, source_stream, stream_not_found};
 use super::route::{LambdaOperation, Route};
 use super::{constraints, json};
-use crate::authorization::permit::{grant, is_listed, permit, permit_named};
+use crate::authorization::permit::{grant, is_listed, permit, permit_job, permit_named};
 use crate::call::Call;
 use crate::resources::freshness::bring_up_to_date;
 use crate::{Gateway, failure};
@@ -178,10 +178,12 @@ impl<'a> Mappings<'a> {
             let stream = self.gateway.catalog().find_job(JobKind::Trigger, uuid).map(|(stream, _)| stream.name.clone());
             stream.filter(|stream| self.call.scope.has(stream))
         };
-        stream_now().map_or(Ok(()), |stream| self.permit(&[&[action]], &stream))?;
+        let job = format!("the event source mapping `{uuid}`");
+        let permit_source = |stream: &StreamName| permit_job(self.gateway, self.call, &[&[action]], stream, &job);
+        stream_now().as_ref().map_or(Ok(()), permit_source)?;
         bring_up_to_date(self.gateway).await?;
         let stream = stream_now().ok_or_else(not_found)?;
-        self.permit(&[&[action]], &stream)?;
+        permit_source(&stream)?;
         let described = self.triggers.describe(uuid).await.map_err(|error| self.failed(&error))?;
         let result = result(&described, self.permit(&[&["GetRecords"]], &stream).is_ok());
         let trigger = described.trigger.unwrap_or_default();

@@ -46,6 +46,16 @@ enum StreamNamed {
     Foreign(StreamArn),
 }
 
+impl StreamNamed {
+    fn alias(&self) -> Option<String> {
+        match self {
+            StreamNamed::Channel(arn) | StreamNamed::Queue(arn) => Some(arn.clone()),
+            StreamNamed::Id(_) => Some("*".to_owned()),
+            StreamNamed::Name(_) | StreamNamed::Foreign(_) => None,
+        }
+    }
+}
+
 /// The same resources, as found in a catalog.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject {
@@ -53,6 +63,8 @@ pub(crate) struct Subject {
     pub(crate) resources: Resources,
     /// The name of the queue that the request is about.
     pub(crate) queue: Option<String>,
+    /// The resource as the request names it, if that does not contain the name of the stream.
+    pub(crate) alias: Option<String>,
     /// Whether all named resources exist and the stream is ready.
     pub(crate) is_complete: bool,
     /// Whether a consumer is named that does not exist.
@@ -145,6 +157,7 @@ impl ResourceNames {
         let arn = judged.then(|| self.stream_arn(call, stream.map(Arc::as_ref))).flatten();
         Subject {
             queue,
+            alias: self.stream.as_ref().filter(|_| judged).and_then(StreamNamed::alias),
             is_complete: self.is_complete(call, stream.map(Arc::as_ref), consumer),
             lacks_consumer: self.consumer.is_some() && consumer.is_none(),
             resources: Resources {
