@@ -9,6 +9,7 @@ mod command_line;
 mod dead_letters;
 mod guessing;
 mod health;
+mod importing;
 mod json_output;
 mod kcl;
 mod manual;

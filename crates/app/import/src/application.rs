@@ -57,13 +57,15 @@ pub struct Moved {
 }
 
 /// Where an application continues in a source shard.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Cut<'n> {
     After(&'n SourceNumber),
     At(UnixMillis),
 }
 
 impl Cut<'_> {
+    const OLDEST: Self = Cut::At(UnixMillis(0));
+
     fn follows(self, number: &SourceNumber, arrived: UnixMillis) -> bool {
         match self {
             Cut::After(checkpoint) => number <= checkpoint,
@@ -258,7 +260,7 @@ impl Translation<'_> {
                      the time at which it should start there, such as the time when its workers were started, or `oldest`"
                 )));
             }
-            (Start::Oldest | Start::Unknown, _) => Cut::At(UnixMillis(0)),
+            (Start::Oldest | Start::Unknown, _) => Cut::OLDEST,
         };
         let old = lease.map_or(&Json::Null, |lease| lease.item);
         let mut new = json!({});
@@ -313,6 +315,10 @@ impl Translation<'_> {
             Cut::After(number) => Some(number),
             Cut::At(_) => None,
         };
+        let has_expired = last.is_some() && before.is_none() && after.as_ref().is_none_or(|first| first.ordinal > 1);
+        if checkpoint.is_none() && !has_expired && (after.is_some() || cut == Cut::OLDEST) {
+            return Ok(before);
+        }
         // The source refuses a number of another stream, and knows which record the application would read next.
         let next = match self.next_in_source(shard, checkpoint).await {
             Err(error) if error.is_exception("InvalidArgumentException") => {
@@ -325,10 +331,7 @@ impl Translation<'_> {
             if uncopied.is_some_and(|(number, arrived)| cut.follows(&number, arrived)) {
                 return Err(not_copied(shard));
             }
-        } else if before.is_none()
-            && after.as_ref().is_none_or(|first| first.ordinal > 1)
-            && next.is_some_and(|(next, _)| after.is_none_or(|first| next < first.source))
-        {
+        } else if has_expired && next.is_some_and(|(next, _)| after.is_none_or(|first| next < first.source)) {
             return Err(ImportError::conflict(
                 format!("the copy of {shard} has expired records that the application may not have processed"),
                 "let the application catch up at the source, stop it, and repeat the command",

@@ -61,10 +61,15 @@ impl<'i> ShardCopy<'i> {
         let mut retries = Retries::new(progress, OUTAGE_MAX);
         progress.note_lag(self.pair.source, None);
         loop {
+            let before = self.position.records();
             match self.step(follows).await {
                 Ok(true) => break,
                 Ok(false) => retries.reset(),
                 Err(error) => {
+                    // Losing every race against another copy is not an outage.
+                    if self.position.records() > before {
+                        retries.reset();
+                    }
                     self.checked = None;
                     retries.pause_if_transient(error).await?;
                 }

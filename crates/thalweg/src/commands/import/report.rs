@@ -25,7 +25,9 @@ pub(super) fn progress(status: &Status) -> String {
         TimeLeft::CaughtUp => format!("{done}; caught up"),
         TimeLeft::Unknown => format!("{done}; {behind}"),
         TimeLeft::About(left) => format!("{done}; {behind}, about {} left", about(*left)),
-        TimeLeft::NotGaining => format!("{done}; {behind} and not gaining; if that lasts, raise --shard-rate"),
+        TimeLeft::NotGaining => {
+            format!("{done}; {behind}; no estimate, because these were written faster than they are read")
+        }
     }
 }
 
