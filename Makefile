@@ -34,7 +34,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(if $(IS_OPTIMISED),$(BUILD_SIMULATE)
 .DEFAULT_GOAL := help
 .PHONY: help help-all dev test test-all test-sql check-sql unsteady soak simulate simulate-known build-optimised simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
+	compare install test-postgres test-iceberg test-debezium test-video test-import test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
 	manual-sizes site progress full-disks test-replicas test-old-replicas test-recovery test-old-libraries
 
@@ -144,6 +144,10 @@ test-replicas: ## compare every replica with a ledger through trims, drains, res
 test-recovery: ## stop nodes, lose drawn sets of them for good, and follow the advice of the commands (ARGS="-k drawn --seed=100 --seeds=50")
 	$(BUILD_TESTED)
 	tests/replicas/run $(TESTED) -m 'recovery and not old_release' $(ARGS)
+
+test-import: ## test `thalweg import` with the KPL, the KCL and kinesalite, also with kills (ARGS="--seed=7"; ARGS=measure)
+	$(BUILD_TESTED)
+	tests/import/run $(TESTED) $(ARGS)
 
 test-retries: ## test which attempts of an AWS SDK are stored
 	$(BUILD_TESTED)

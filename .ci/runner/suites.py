@@ -297,6 +297,13 @@ SUITES = (
         commands=(pytest("retries"),),
         reads_sources=False,
     ),
+    Suite(
+        "import",
+        "the guide for leaving Kinesis, with the KPL, the KCL and kinesalite, while copies are killed",
+        tools=("java", "node"),
+        commands=(pytest("import"),),
+        reads_sources=False,
+    ),
     # It runs alone, because it compares latencies.
     Suite(
         "teams",
