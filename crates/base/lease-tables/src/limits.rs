@@ -26,6 +26,8 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub const VALUE_DEPTH_MAX: usize = 16;
 /// Most bytes of a request, unless it loads a table.
 pub const REQUEST_BYTES_MAX: usize = MIB;
+/// Most JSON values in a request, apart from the items that it loads. A parsed value can take 600 bytes of memory.
+pub const REQUEST_VALUES_MAX: usize = 16_384;
 /// Most bytes of an expression.
 pub const EXPRESSION_BYTES_MAX: usize = 4 * KIB;
 /// Most parentheses and negations inside each other.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
+use crate::limits::REQUEST_VALUES_MAX;
 use crate::refusal::excerpt;
 use crate::{Refusal, RefusalKind};
 
@@ -12,12 +13,35 @@ pub(crate) trait FromJson: Sized {
     fn from_json(json: Json) -> Result<Self, Refusal>;
 }
 
+/// The number of values inside a JSON text, without parsing it. An empty list or object counts as if it had one element.
+fn count_values(json: &[u8]) -> usize {
+    let mut bytes = json.iter();
+    let mut is_in_string = false;
+    let mut values = 0;
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b'{' | b'[' | b',' if !is_in_string => values += 1,
+            _ => {}
+        }
+    }
+    values
+}
+
 /// The members of an object that have not been read yet.
 pub(crate) struct Members(Map<String, Json>);
 
 impl Members {
     /// The members of a request.
     pub(crate) fn parse(body: &[u8]) -> Result<Members, Refusal> {
+        let values = count_values(body);
+        if values > REQUEST_VALUES_MAX {
+            return Err(Refusal::invalid(format!(
+                "The request contains {values} JSON values, which exceeds the maximum of {REQUEST_VALUES_MAX}; send fewer \
+                 attributes, or shorter lists and sets"
+            )));
+        }
         Members::from_json(serde_json::from_slice(body).map_err(malformed)?)
     }
 
@@ -126,5 +150,21 @@ impl<T: FromJson> FromJson for Vec<T> {
 impl<T: FromJson> FromJson for BTreeMap<String, T> {
     fn from_json(json: Json) -> Result<BTreeMap<String, T>, Refusal> {
         Members::from_json(json)?.0.into_iter().map(|(name, json)| Ok((name, T::from_json(json)?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_request_with_too_many_values_is_refused_and_punctuation_in_strings_is_not_counted() {
+        let is_accepted = |request: Json| Members::parse(request.to_string().as_bytes()).is_ok();
+        assert!(is_accepted(json!({ "a": vec![0; REQUEST_VALUES_MAX - 1] })));
+        assert!(!is_accepted(json!({ "a": vec![0; REQUEST_VALUES_MAX] })));
+        assert!(is_accepted(json!({ "a": "\"{[,".repeat(REQUEST_VALUES_MAX) })));
+        assert!(!is_accepted(json!({ "a": "\\", "b": vec![0; REQUEST_VALUES_MAX] })));
     }
 }
