@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Thread
+from unittest.mock import patch
 
 from account import Account, Stream, client
 from cluster import KEY
@@ -48,10 +49,10 @@ class Team:
 class Node(Account):
     """`most_mib` is its highest anonymous memory. The code of a debug build is large, and the kernel can drop it."""
 
-    def __init__(self, folder, memory_mib=MEMORY_MIB):
+    def __init__(self, folder, memory_mib=MEMORY_MIB, **settings):
         self.most_mib = 0
         self.closed = Event()
-        super().__init__(folder, 1, memory_bytes=f"{memory_mib}MiB", buckets_as_folders="true")
+        super().__init__(folder, 1, memory_bytes=f"{memory_mib}MiB", buckets_as_folders="true", **settings)
         Thread(target=self._sample, daemon=True).start()
 
     def _sample(self):
@@ -76,6 +77,11 @@ class Node(Account):
         bucket = {"RoleARN": "arn:aws:iam::000000000000:role/any", "BucketARN": f"arn:aws:s3:::{name}"}
         firehose = client("firehose", self.addresses[0], KEY)
         firehose.create_delivery_stream(DeliveryStreamName=name, S3DestinationConfiguration=bucket)
+
+    def attempt_as(self, team, *arguments):
+        with patch.dict(self.environment, AWS_ACCESS_KEY_ID=team.key[0], AWS_SECRET_ACCESS_KEY=team.key[1]):
+            del self.environment["THALWEG_CREDENTIALS"]
+            return self.attempt(*arguments)
 
     def status(self):
         return self.attempt("status", "--output", "table").stdout

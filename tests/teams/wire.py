@@ -1,5 +1,6 @@
 """Just enough of each protocol to stop in the middle of a request or a response, which no client library does."""
 
+import gzip
 import hashlib
 import hmac
 import json
@@ -7,13 +8,15 @@ import socket
 import struct
 import time
 from base64 import b64decode, b64encode
+from contextlib import suppress
 from uuid import uuid4
 
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from h2.connection import H2Connection
-from h2.events import DataReceived, ResponseReceived, StreamEnded, TrailersReceived
+from h2.events import ConnectionTerminated, DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
+from h2.exceptions import ProtocolError
 
 from aws_clients import REGION
 
@@ -44,6 +47,41 @@ def varint(number):
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
+def crc32c(data):
+    def shifted(crc):
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+        return crc
+
+    table, crc = [shifted(byte) for byte in range(256)], 0xFFFFFFFF
+    for byte in data:
+        crc = table[(crc ^ byte) & 255] ^ crc >> 8
+    return crc ^ 0xFFFFFFFF
+
+
+def native_batch(count, size):
+    """Records of zeros, up to 1 MiB each, as a Zstandard frame of raw and run-length blocks."""
+    record_head = struct.pack("<IHB", size, 1, 0) + b"k"
+    record = (len(record_head) << 3).to_bytes(3, "little") + record_head
+    record += 8 * ((size // 8 << 3 | 2).to_bytes(3, "little") + b"\0")
+    frame = b"\x28\xb5\x2f\xfd\0\x38" + count * record + b"\1\0\0"
+    hash_key = hashlib.md5(b"k").digest()[::-1]
+    checked = struct.pack(
+        "<II16s16sI12x", 64 + len(frame), count, hash_key, hash_key, count * (len(record_head) + size)
+    )
+    return b"TWB2" + crc32c(checked + frame).to_bytes(4, "little") + checked + frame
+
+
+def kafka_batch(count, value=b"", headers=0):
+    """`count` equal records in gzip."""
+    rest = b"\1" + varint(2 * len(value)) + value + varint(2 * headers) + b"\0\1" * headers
+    records = (b"\0\0" + varint(2 * nth) + rest for nth in range(count))
+    data = gzip.compress(b"".join(varint(2 * len(record)) + record for record in records), 1)
+    now_ms = int(time.time() * 1_000)
+    checked = struct.pack(">hiqqqhii", 1, count - 1, now_ms, now_ms, -1, -1, -1, count) + data
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+
+
 def protobuf(*fields):
     """A message whose fields are numbered from 1. Each is a number or bytes."""
     return b"".join(
@@ -67,15 +105,20 @@ class Grpc:
             raise ConnectionResetError
         return self.http.receive_data(data)
 
-    def begin(self, method, message, missing=0):
-        """Sends a request that declares `missing` more bytes than it has."""
+    def open(self, method, *more_headers):
+        """Sends the headers of a call, and returns its ID."""
         path = f"/thalweg.v1.{method}"
         claim = f"{self.key[0]}:{int(time.time() * 1_000)}:{uuid4().hex}"
         signature = hmac.digest(self.key[1].encode(), f"{claim}:{path}".encode(), "sha256").hex()
         headers = {":method": "POST", ":scheme": "http", ":authority": self.address, ":path": path}
         headers |= {"content-type": "application/grpc", "authorization": f"THALWEG-HMAC-SHA256 {claim}:{signature}"}
         call = self.http.get_next_available_stream_id()
-        self.http.send_headers(call, list(headers.items()))
+        self.http.send_headers(call, [*headers.items(), *more_headers])
+        return call
+
+    def begin(self, method, message, missing=0):
+        """Sends a request that declares `missing` more bytes than it has."""
+        call = self.open(method)
         rest = memoryview(struct.pack(">BI", 0, len(message) + missing) + message)
         while rest:
             while not (size := min(self.http.local_flow_control_window(call), self.http.max_outbound_frame_size)):
@@ -102,6 +145,61 @@ class Grpc:
         """Answers pings like a paused application, whose library never opens the window again."""
         while True:
             self.receive()
+
+
+def framed(message, packed=False):
+    """A gRPC message with its prefix."""
+    message = gzip.compress(message, 1) if packed else message
+    return struct.pack(">BI", packed, len(message)) + message
+
+
+class Call(Grpc):
+    """One gRPC call on its own connection. The node may end it at any moment, even before it has read the request."""
+
+    def __init__(self, address, key, method):
+        super().__init__(address, key)
+        self.headers = {}
+        self.body = b""
+        self.has_ended = False
+        self.id = self.open(method, ("grpc-encoding", "gzip"))
+
+    def advance(self):
+        """Waits for the next frames of the node."""
+        try:
+            events = self.receive()
+        # A ProtocolError is a status that is too large for the library.
+        except (ConnectionError, ProtocolError):
+            self.has_ended = True
+            return
+        for event in events:
+            if isinstance(event, ResponseReceived | TrailersReceived):
+                self.headers.update(event.headers)
+            elif isinstance(event, DataReceived):
+                self.body += event.data
+                self.http.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            self.has_ended |= isinstance(event, StreamEnded | StreamReset | ConnectionTerminated)
+
+    def write(self, data, is_last=False):
+        rest = memoryview(data)
+        while rest and not self.has_ended:
+            if size := min(self.http.local_flow_control_window(self.id), self.http.max_outbound_frame_size):
+                self.http.send_data(self.id, bytes(rest[:size]), end_stream=is_last and len(rest) <= size)
+                rest = rest[size:]
+            else:
+                self.advance()
+        with suppress(ConnectionError):
+            self.socket.sendall(self.http.data_to_send())
+
+    def messages(self, count):
+        """Waits for this number of messages, or for the end of the call. Returns the messages so far."""
+        while True:
+            found, rest = [], self.body
+            while len(rest) >= (end := 5 + int.from_bytes(rest[1:5])):
+                found.append(rest[5:end])
+                rest = rest[end:]
+            if len(found) >= count or self.has_ended:
+                return found
+            self.advance()
 
 
 class Kafka:
