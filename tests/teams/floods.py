@@ -11,7 +11,8 @@ from threading import Thread
 from botocore.exceptions import ClientError
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
-from cluster import BINARY
+import account
+from cluster import BINARY, KEY
 from teams import Team
 from wire import Grpc, protobuf, varint
 
@@ -27,6 +28,30 @@ REQUEST_RECORDS = 15
 def record(number):
     """It compresses well, so a front that counted compressed bytes would exceed the rate by far."""
     return f"{number:08}{PADDING}"
+
+
+def write_backlog(cluster):
+    """Each of its three shards has the records from 0 on."""
+    cluster.run("stream", "create", BACKLOG, "--partitions", "3", "--shards", "3")
+    for first in range(0, BACKLOG_RECORDS // 3, 5):
+        records = [
+            {"PartitionKey": "k", "ExplicitHashKey": str(hash_key), "Data": record(number)}
+            for hash_key in [0, 2**127, 2**128 - 1]
+            for number in range(first, first + 5)
+        ]
+        kinesis = account.client("kinesis", cluster.addresses[0], KEY)
+        assert not kinesis.put_records(StreamName=BACKLOG, Records=records)["FailedRecordCount"]
+
+
+def run_until(stop, flood):
+    """When it has moved how many records."""
+    moved = []
+    with closing(flood):
+        for records in flood:
+            moved.append((time.monotonic(), records))
+            if stop.is_set():
+                return moved
+    raise AssertionError(f"{flood.__name__} has ended early")
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 import floods
 from account import Account, client, refusal
 from cluster import KEY, PATIENCE_SECONDS, eventually
-from floods import BACKLOG, BACKLOG_RECORDS, READERS, RECORD_BYTES, WRITERS, Client, record
+from floods import BACKLOG, READERS, RECORD_BYTES, WRITERS, Client, run_until, write_backlog
 from teams import Team
 
 RATE = 100_000
@@ -34,19 +34,6 @@ def add_team(cluster, name, *quota):
     return team
 
 
-def write_backlog(cluster):
-    """Each of its three shards has the records from 0 on."""
-    cluster.run("stream", "create", BACKLOG, "--partitions", "3", "--shards", "3")
-    for first in range(0, BACKLOG_RECORDS // 3, 5):
-        records = [
-            {"PartitionKey": "k", "ExplicitHashKey": str(hash_key), "Data": record(number)}
-            for hash_key in [0, 2**127, 2**128 - 1]
-            for number in range(first, first + 5)
-        ]
-        kinesis = client("kinesis", cluster.addresses[0], KEY)
-        assert not kinesis.put_records(StreamName=BACKLOG, Records=records)["FailedRecordCount"]
-
-
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     """Each kind of client is a team. Writers have a quota for their prefix, and readers one for their key."""
@@ -59,17 +46,6 @@ def cluster(tmp_path_factory):
         for name in (flood.__name__ for flood in READERS):
             add_team(cluster, name, "--access-key", name, "--read-rate", str(RATE))
         yield cluster
-
-
-def run_until(stop, flood):
-    """When it has moved how many records."""
-    moved = []
-    with closing(flood):
-        for records in flood:
-            moved.append((time.monotonic(), records))
-            if stop.is_set():
-                return moved
-    raise AssertionError(f"{flood.__name__} has ended early")
 
 
 def part_of_rate(steps, start, seconds):

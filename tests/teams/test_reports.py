@@ -1,19 +1,21 @@
-"""What `status` tells whom about a full pool, and what a team may change of the whole account."""
+"""What `status` and the log tell whom, and what a team may change of the whole account."""
 
 import json
 import os
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from threading import Event
-from unittest.mock import patch
 
 import pytest
 from botocore.exceptions import ClientError
 
 from account import client
 from cluster import eventually
+from methods import KafkaMethod, filled
 from put_media import RefusedError
+from resources import PLAUSIBLE, by_name
 from teams import Node
 from wire import Kafka
 
@@ -25,9 +27,7 @@ def node(tmp_path):
 
 
 def status_of(node, team):
-    with patch.dict(node.environment, AWS_ACCESS_KEY_ID=team.key[0], AWS_SECRET_ACCESS_KEY=team.key[1]):
-        del node.environment["THALWEG_CREDENTIALS"]
-        return node.status()
+    return node.attempt_as(team, "status", "--output", "table").stdout
 
 
 def test_a_lone_client_that_keeps_a_pool_full_is_only_a_warning(node):
@@ -68,6 +68,30 @@ def test_refusals_need_attention_and_name_their_team_to_no_other(node):
         shown = status_of(node, team_b)
         assert "team-a" not in shown
         assert "another client has used up" in shown
+
+
+def test_a_full_stream_is_a_problem_only_for_its_own_team(node):
+    team_a, team_b = node.add_team("team-a"), node.add_team("team-b")
+    node.run("stream", "change", team_b.stream, "--max-size", "1MiB", "--when-full", "refuse", "--yes")
+    with suppress(ClientError):
+        for _ in range(8):
+            team_b.aws("kinesis").put_record(StreamName=team_b.stream, PartitionKey="k", Data=os.urandom(300_000))
+    eventually(lambda: node.attempt_as(team_b, "status").returncode == 1)
+    assert node.attempt("status").returncode == 1
+    status = node.attempt_as(team_a, "status")
+    assert status.returncode == 0, status.stdout
+    assert "team-b" not in status.stdout
+
+
+def test_control_characters_from_a_client_are_escaped_in_the_log(tmp_path):
+    with closing(Node(tmp_path, zone="here")) as node:
+        team, fetch = node.add_team("team-a"), KafkaMethod("Fetch", 11)
+        names = PLAUSIBLE | by_name(team.stream) | {"RackId": "before\n\r\x1b[2J\x9b2J\x7f\0after"}
+        fetch.send(team.address, team.key, fetch.prepare(filled(fetch.fields, names)))
+        eventually(lambda: b"client.rack" in (tmp_path / "log").read_bytes())
+    log = (tmp_path / "log").read_bytes().decode()
+    assert re.search("before.*after", log)
+    assert re.findall(r".*[\0-\x09\x0b-\x1f\x7f-\x9f].*", log) == []
 
 
 def test_a_team_changes_the_account_only_if_its_key_names_the_action(node):
