@@ -105,18 +105,20 @@ impl Meter {
         });
         rates.iter_mut().for_each(|rate| rate.take(reader, bytes, now));
         let Some((admitted, size)) = first_refused else { return Ok(()) };
-        let throttles =
-            limiters.iter().zip(&mut rates).filter_map(|(limiter, rate)| limiter.throttle(rate, stream, reader, size));
+        let throttles = limiters
+            .iter()
+            .zip(&mut rates)
+            .filter_map(|(limiter, rate)| limiter.throttle(rate, stream, (reader, size), now));
         throttles.max_by_key(|throttle| throttle.delay).map_or(Ok(()), |throttle| Err((admitted, throttle)))
     }
 
     /// Counts bytes that were already transferred. Returns the throttle if a quota is now in debt.
     pub fn charge(&self, flow: Flow, stream: &StreamName, bytes: usize) -> Option<Throttle> {
-        let reader = self.reader_of(flow, stream);
+        let (reader, now) = (self.reader_of(flow, stream), now());
         let charge = |limiter: Arc<Limiter>| {
             let mut rate = limiter.rate.lock();
-            rate.take(reader, bytes, now());
-            limiter.throttle(&mut rate, stream, reader, 0)
+            rate.take(reader, bytes, now);
+            limiter.throttle(&mut rate, stream, (reader, 0), now)
         };
         self.limiters(flow, stream).into_iter().filter_map(charge).max_by_key(|throttle| throttle.delay)
     }
@@ -205,14 +207,15 @@ impl Drop for Waiting<'_> {
 }
 
 impl Limiter {
+    /// `now` must be the time of the decision, because a small debt is paid within microseconds.
     fn throttle(
         &self,
         rate: &mut Rate,
         stream: &StreamName,
-        reader: Option<ReaderId>,
-        size: usize,
+        (reader, size): (Option<ReaderId>, usize),
+        now: std::time::Instant,
     ) -> Option<Throttle> {
-        let delay = rate.refuse(stream, reader, size, now())?;
+        let delay = rate.refuse(stream, reader, size, now)?;
         Some(Throttle { quota: self.quota.clone(), flow: self.flow, bytes_per_second: rate.limit()?, delay })
     }
 

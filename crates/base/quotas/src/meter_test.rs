@@ -185,6 +185,30 @@ async fn a_reader_gains_nothing_from_new_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_that_is_charged_afterwards_gains_nothing_from_pauses() {
+    let (cluster, page) = (Cluster::of(1), 200 * RATE as usize);
+    for pause_seconds in [1, 1, 35].repeat(5) {
+        if cluster.meter(None).check(Flow::Read, &name("a-x")).is_ok() {
+            cluster.meter(None).charge(Flow::Read, &name("a-x"), page);
+        }
+        sleep(Duration::from_secs(pause_seconds)).await;
+        cluster.exchange_reports();
+    }
+    assert_eq!(cluster.nodes[0].totals("a", Flow::Read).bytes, page as u64);
+}
+
+/// With the real clock, the debt of one small record is paid while the request is still being judged.
+#[tokio::test]
+async fn every_admitted_record_is_counted() {
+    let (cluster, mut admitted) = (Cluster::of(1), 0);
+    for _ in 0..1_000 {
+        let outcome = cluster.meter(None).admit_first(Flow::Write, &name("a-x"), [1; 20_000]);
+        admitted += outcome.map_or_else(|(records, _)| records, |()| 20_000) as u64;
+    }
+    assert_eq!(cluster.nodes[0].totals("a", Flow::Write).bytes, admitted);
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_small_callers_that_charge_after_their_wait_reach_the_rate() {
     let cluster = Cluster::of(1);
     for _ in 0..50 {

@@ -167,9 +167,9 @@ impl Rate {
     }
 
     pub(crate) fn take(&mut self, reader: Option<ReaderId>, bytes: usize, now: Instant) {
-        let is_in_debt = self.balance(now) < 0.0;
-        if let Some(id) = reader {
-            self.readers.serve(id, bytes, is_in_debt);
+        let is_on_credit = self.balance(now) < cost_of(bytes) as f64;
+        if let Some(id) = reader.filter(|_| bytes > 0) {
+            self.readers.serve(id, bytes, is_on_credit, now);
         }
         self.bucket.take(cost_of(bytes) as f64);
         self.cost += cost_of(bytes);

@@ -47,11 +47,11 @@ impl Readers {
         Readers { known: BTreeMap::new(), waiting: 0, share: 0.0, earned: 0.0, earned_until: now }
     }
 
-    /// Sets the rate from now on, and forgets the readers that have left.
+    /// Sets the rate from now on, and forgets the readers that have left and owe nothing.
     pub(crate) fn divide(&mut self, share: f64, now: Instant) {
         self.earn(now);
         self.share = share;
-        self.known.retain(|_, reader| now <= reader.seen_at + READER_LIFE);
+        self.known.retain(|_, reader| now <= reader.seen_at + READER_LIFE || reader.spent > self.earned);
     }
 
     pub(crate) fn forget_all(&mut self) {
@@ -65,21 +65,28 @@ impl Readers {
 
     /// Notes a refusal, and returns the seconds until the reader can pay.
     pub(crate) fn refuse(&mut self, id: ReaderId, bytes: usize, now: Instant) -> f64 {
-        self.earn(now);
-        if self.known.len() < READERS_MAX {
-            self.known.entry(id).or_insert(Reader { spent: self.earned, wanted_bytes: 1, seen_at: now });
-        }
+        self.add(id, now);
         if let Some(reader) = self.known.get_mut(&id).filter(|_| bytes > 0) {
             reader.wanted_bytes = bytes;
         }
         self.lack(id, 0, now).map_or(f64::INFINITY, |lack| lack.max(0.0) / self.part())
     }
 
-    /// Notes that a reader has received a page. It costs credit only if the quota was in debt.
-    pub(crate) fn serve(&mut self, id: ReaderId, bytes: usize, is_on_credit: bool) {
-        if let Some(reader) = self.known.get_mut(&id).filter(|_| bytes > 0) {
+    /// Notes that a reader has received a page. It costs credit only if the quota's balance did not cover it.
+    pub(crate) fn serve(&mut self, id: ReaderId, bytes: usize, is_on_credit: bool, now: Instant) {
+        if is_on_credit {
+            self.add(id, now);
+        }
+        if let Some(reader) = self.known.get_mut(&id) {
             reader.wanted_bytes = 1;
             reader.spent += if is_on_credit { cost_of(bytes) as f64 } else { 0.0 };
+        }
+    }
+
+    fn add(&mut self, id: ReaderId, now: Instant) {
+        self.earn(now);
+        if self.known.len() < READERS_MAX {
+            self.known.entry(id).or_insert(Reader { spent: self.earned, wanted_bytes: 1, seen_at: now });
         }
     }
 
