@@ -229,6 +229,11 @@ impl Connection {
         self.id
     }
 
+    /// Whether the pool would be at most half full with so many more bytes, so that they close no connection.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.node.pool.used_bytes() + bytes <= self.node.limit_bytes / 2
+    }
+
     /// The share for requests that are too large to count for their connection.
     pub(super) fn requests(&self) -> &Share {
         &self.node.requests
@@ -283,6 +288,10 @@ impl Drop for Connection {
 }
 
 impl Charge {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {

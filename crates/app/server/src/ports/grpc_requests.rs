@@ -3,8 +3,9 @@
 //! ```text
 //!   whole message ──► wait for memory, decompress ──► wait for memory for its lists ──► access control, service
 //! ```
-//! A connection is charged for the bytes that arrive. This module counts what a message adds to them when it is
-//! decompressed and decoded, in the share that the other APIs use for their requests.
+//! A connection is charged for the bytes that arrive. It is also charged for what a message adds to them when it is
+//! decompressed and decoded, as long as the pool for connections has room. Otherwise the message waits for the share that
+//! the other APIs use for their requests.
 //!
 //! Holds: services and access control see only plain messages. Nothing is read before they ask for it, so a call that is
 //! refused by its method costs nothing.
@@ -33,8 +34,8 @@ const MESSAGE_BYTES_MAX: usize = 32 * MIB;
 const DECOMPRESSED_BYTES_MAX: usize = 16 * MIB;
 /// What the lists of a message may take on the smallest node. A large node allows half of its share for requests.
 const LISTS_BYTES_MIN: usize = 32 * MIB;
-/// A message that expands by less only counts for its connection, so that ordinary requests never wait.
-const SMALL_BYTES: usize = 256 * 1024;
+/// A message that expands by less never waits. This covers the 2,000 records of a library's usual request.
+const SMALL_BYTES: usize = 512 * 1024;
 /// How long a call may hold memory before it has to yield to another tenant.
 const GRACE: Duration = Duration::from_secs(3);
 
@@ -42,9 +43,10 @@ const GRACE: Duration = Duration::from_secs(3);
 #[derive(Clone, Default)]
 pub(crate) struct MessageMemory(Arc<Mutex<Option<Held>>>);
 
-enum Held {
-    Small { _charge: Charge },
-    Large { _reserved: Reservation, _watch: AbortOnDropHandle<()> },
+struct Held {
+    charge: Charge,
+    reserved: Option<Reservation>,
+    _watch: Option<AbortOnDropHandle<()>>,
 }
 
 /// Makes the messages of a call plain, and counts them for `tenant`. Calls of nodes have no tenant.
@@ -75,22 +77,30 @@ struct Payer {
 }
 
 impl Payer {
+    fn nothing(&self) -> Held {
+        Held { charge: self.connection.charge(0), reserved: None, _watch: None }
+    }
+
     /// Until the memory is free, the call reads no further request.
-    async fn wait_for(&self, reserved: &mut Option<Reservation>, bytes: usize) {
-        if bytes > SMALL_BYTES {
-            reserved.get_or_insert_with(|| self.share.empty()).grow(bytes).await;
+    async fn grow(&self, held: &mut Held, bytes: usize) {
+        let more = bytes - held.charge.bytes();
+        if held.reserved.is_none() && (more <= SMALL_BYTES || self.connection.has_room_for(more)) {
+            held.charge.set(bytes);
+        } else {
+            held.reserved.get_or_insert_with(|| self.share.empty()).grow(more).await;
         }
     }
 
-    fn hold(&self, reserved: Option<Reservation>, bytes: usize) -> Held {
-        let Some(reserved) = reserved else { return Held::Small { _charge: self.connection.charge(bytes) } };
-        let (share, connection) = (self.share.clone(), self.connection.clone());
-        // A handler may wait for a quota or for a shard, and cannot give its message back.
-        let watch = tokio::spawn(async move {
-            share.crowding_out_after(GRACE).await;
-            connection.evict();
+    /// A handler may wait for a quota or for a shard, and cannot give its message back.
+    fn watched(&self, held: Held) -> Held {
+        let watch = held.reserved.as_ref().map(|_| {
+            let (share, connection) = (self.share.clone(), self.connection.clone());
+            AbortOnDropHandle::new(tokio::spawn(async move {
+                share.crowding_out_after(GRACE).await;
+                connection.evict();
+            }))
         });
-        Held::Large { _reserved: reserved, _watch: AbortOnDropHandle::new(watch) }
+        Held { _watch: watch, ..held }
     }
 }
 
@@ -116,25 +126,25 @@ impl Messages {
         if !std::mem::take(&mut self.is_first) && !is_streaming {
             return Err(invalid("the request must have exactly one message".to_owned()));
         }
-        let (mut reserved, mut bytes) = (None, 0);
+        let (mut paying, mut bytes) = (self.payer.as_ref().map(|payer| (payer, payer.nothing())), 0);
         if self.is_gzip && message[0] == COMPRESSED_FLAG {
             bytes = gzip::plain_bytes(&message);
             if bytes > DECOMPRESSED_BYTES_MAX {
                 return Err(invalid(too_large(bytes, DECOMPRESSED_BYTES_MAX)));
             }
-            if let Some(payer) = &self.payer {
-                payer.wait_for(&mut reserved, bytes).await;
+            if let Some((payer, held)) = &mut paying {
+                payer.grow(held, bytes).await;
             }
             let damaged = || invalid("a compressed message is not a single valid gzip stream".to_owned());
             message = gzip::decompressed(message).await?.ok_or_else(damaged)?;
         }
-        let Some(payer) = &self.payer else { return Ok(Some(message)) };
+        let Some((payer, mut held)) = paying else { return Ok(Some(message)) };
         // The service refuses a message with any other flag.
         if let Some(shape) = self.shape.filter(|_| message[0] == 0) {
             bytes += lists_bytes(shape, &message[PREFIX_BYTES..], &payer.share)?;
         }
-        payer.wait_for(&mut reserved, bytes).await;
-        *self.memory.0.lock() = Some(payer.hold(reserved, bytes));
+        payer.grow(&mut held, bytes).await;
+        *self.memory.0.lock() = Some(payer.watched(held));
         Ok(Some(message))
     }
 }
@@ -281,6 +291,11 @@ mod tests {
     #[tokio::test]
     async fn a_large_message_waits_for_memory_and_keeps_it_until_it_is_handled() {
         let node = Node::smallest();
+        let (body, memory) = node.call(PUT, &compress_frame(put(4, MIB)), MIB);
+        to_bytes(body, usize::MAX).await.unwrap();
+        assert_eq!(node.requests.used_bytes(), 0, "the pool for connections has room");
+        drop(memory);
+        let _others = node.connection.charge(30 * MIB);
         for (method, is_kept) in [(PUT, true), (PUT_STREAM, false)] {
             let taken = node.requests.reserve(node.requests.limit_bytes()).await;
             assert!(to_bytes(node.call(method, &put(100, 100), MIB).0, usize::MAX).await.is_ok());
