@@ -112,8 +112,10 @@ impl Problem {
     }
 }
 
+/// An administrator also sees a stream that this node does not know.
 fn lists(permit: &CallerPermit, stream: u64) -> bool {
     permit.covers(Shown::Action("ListStreams", Some(StreamId(stream))))
+        || permit.covers(Shown::Action(ADMINISTER, None))
 }
 
 /// The problems of all nodes as the public API shows them to a caller. Of those with one subject, only the first is shown.
