@@ -95,7 +95,7 @@ func accessKeyIn(text string) (AccessKey, bool) {
 	if json.Unmarshal([]byte(text), &key) != nil {
 		key = accessKeyInLines(text)
 	}
-	return key, key.ID != "" && key.Secret != "" && utf8.ValidString(key.ID+key.Secret)
+	return key, key.ID != "" && key.Secret != "" && !strings.ContainsRune(key.ID+key.Secret, utf8.RuneError)
 }
 
 // accessKeyInLines reads the profile `default` of a credentials file, or the commands that set the two variables.
@@ -105,7 +105,8 @@ func accessKeyInLines(text string) AccessKey {
 	for line := range strings.Lines(text) {
 		line = strings.TrimFunc(withoutComment(line), isInvisible)
 		if strings.HasPrefix(line, "[") {
-			isDefault = strings.Trim(line, "[] \t") == "default"
+			section, _, _ := strings.Cut(line, "]")
+			isDefault = strings.Trim(section, "[ \t") == "default"
 			continue
 		}
 		for _, word := range []string{"export ", "set ", "$env:"} {

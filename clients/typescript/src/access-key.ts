@@ -15,12 +15,13 @@ export interface AccessKey {
 export function readAccessKey(path: string): AccessKey {
   let text: string;
   try {
-    text = decode(readFileSync(path));
+    // A comment may be in another encoding.
+    text = decode(readFileSync(path), { fatal: false });
   } catch (error) {
     throw new InvalidRequestError(`cannot read the access key in ${path}: ${messageOf(error)}`, { cause: error });
   }
   const key = keyIn(text);
-  if (key === undefined) {
+  if (key === undefined || (key.id + key.secret).includes("\uFFFD")) {
     throw new InvalidRequestError(
       `${path}: the file contains no access key: expected the lines \`aws_access_key_id = ID\` and ` +
         "`aws_secret_access_key = SECRET`, or the JSON that `thalweg admin access-key create` prints",
@@ -52,10 +53,10 @@ export function authorize(key: AccessKey, method: string): string {
 }
 
 /** Editors on Windows save UTF-16, and put a byte order mark in front. The decoder removes the mark. */
-export function decode(content: Buffer): string {
+export function decode(content: Buffer, options = { fatal: true }): string {
   const mark = content.subarray(0, 2).toString("hex");
   const encoding = mark === "fffe" ? "utf-16le" : mark === "feff" ? "utf-16be" : "utf-8";
-  return new TextDecoder(encoding, { fatal: true }).decode(content);
+  return new TextDecoder(encoding, options).decode(content);
 }
 
 function keyIn(text: string): AccessKey | undefined {

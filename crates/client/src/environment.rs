@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use thalweg_catalog::Secret;
-use thalweg_input::{access_key, text};
+use thalweg_input::access_key;
 use thalweg_tls::TlsFiles;
 use thalweg_types::trim_invisible;
 
@@ -97,7 +97,7 @@ pub fn endpoints(listed: &str) -> Vec<String> {
 fn key_in(path: &Path) -> Result<Credentials, EnvironmentError> {
     let unusable = |why: &dyn std::fmt::Display| refused(KEY_FILE, format!("{}: {why}", path.display()));
     let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
-    let text = text::decode(&bytes).map_err(|error| unusable(&error))?;
+    let text = access_key::decode(&bytes).map_err(|error| unusable(&error))?;
     let (id, secret) = access_key::parse(&text).ok_or_else(|| unusable(&access_key::FORM))?;
     if secret.starts_with(access_key::SEALED) {
         return Err(unusable(&access_key::IS_SEALED));

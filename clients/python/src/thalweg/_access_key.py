@@ -35,11 +35,12 @@ class AccessKey:
     def from_file(path: str | os.PathLike[str]) -> AccessKey:
         """Reads the key from a file as `thalweg --credentials` takes it."""
         try:
-            text = read_text(path)
-        except (OSError, UnicodeDecodeError) as error:
+            # A comment may be in another encoding.
+            text = read_text(path, errors="replace")
+        except OSError as error:
             raise ValueError(f"cannot read the access key in {os.fspath(path)}: {error}") from error
         key = _key_in(text)
-        if key is None:
+        if key is None or "\N{REPLACEMENT CHARACTER}" in key.id + key.secret:
             raise ValueError(f"{os.fspath(path)}: {_FORM}")
         if key.secret.startswith("sealed:"):
             raise ValueError(f"{os.fspath(path)}: {_SEALED}")
@@ -52,10 +53,11 @@ class AccessKey:
         return (("authorization", f"THALWEG-HMAC-SHA256 {claim}:{signature}"),)
 
 
-def read_text(path: str | os.PathLike[str]) -> str:
+def read_text(path: str | os.PathLike[str], errors: str = "strict") -> str:
     """Reads UTF-8, or UTF-16 as editors on Windows save it, without the byte order mark."""
     content = Path(path).read_bytes()
-    return content.decode("utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return content.decode("utf-16" if is_utf16 else "utf-8-sig", errors)
 
 
 def find(environment: Mapping[str, str]) -> AccessKey | None:
@@ -84,7 +86,7 @@ def _lines_of_default_profile(text: str) -> dict[str, str]:
     is_default = True
     for line in map(_trim_invisible, map(_without_comment, text.splitlines())):
         if line.startswith("["):
-            is_default = line.strip("[] \t") == "default"
+            is_default = line.partition("]")[0].strip("[ \t") == "default"
         elif is_default and (setting := _SETTING.fullmatch(line)) and (name := names.get(setting[1].lower())):
             found[name] = setting[2].strip("\"'")
     return {name: value for name, value in found.items() if value}

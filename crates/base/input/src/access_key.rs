@@ -3,6 +3,8 @@
 use serde_json::Value;
 use thalweg_types::trim_invisible;
 
+use crate::text::{self, TextError};
+
 const ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
@@ -17,11 +19,26 @@ pub const SEALED: &str = "sealed:";
 pub const IS_SEALED: &str = "the secret is sealed, and only the `thalweg` command can decrypt it: create a key for \
      this program with `thalweg admin access-key create`";
 
+/// Decodes a file with an access key. Unlike [`text::decode`], it replaces bytes that are not valid UTF-8, because a
+/// comment may be in another encoding. [`parse`] and [`of_profile`] refuse a key that contains such a byte.
+pub fn decode(file: &[u8]) -> Result<String, TextError> {
+    match text::decode(file) {
+        Err(TextError::Malformed { encoding: "UTF-8", .. }) => {
+            Ok(String::from_utf8_lossy(file).trim_start_matches('\u{feff}').to_owned())
+        }
+        decoded => decoded,
+    }
+}
+
+fn is_intact(value: &str) -> bool {
+    !value.contains(char::REPLACEMENT_CHARACTER)
+}
+
 /// Id and secret in a file of AWS credentials, in the output of `thalweg admin access-key create`, or in the
 /// commands that set the two variables.
 pub fn parse(text: &str) -> Option<(String, String)> {
     if let Ok(Value::Object(object)) = serde_json::from_str(text) {
-        let member = |name: &str| object.get(name)?.as_str().map(str::to_owned);
+        let member = |name: &str| object.get(name)?.as_str().filter(|value| is_intact(value)).map(str::to_owned);
         return member("id").zip(member("secret"));
     }
     of_profile(text, DEFAULT_PROFILE).map(|key| (key.id, key.secret))
@@ -43,7 +60,7 @@ pub fn of_profile(text: &str, profile: &str) -> Option<ProfileKey> {
     let mut is_ours = profile == DEFAULT_PROFILE;
     for line in text.lines().map(without_comment).map(trim_invisible) {
         if let Some(section) = line.strip_prefix('[') {
-            is_ours = section.trim_end_matches(']').trim() == profile;
+            is_ours = section.split_once(']').map_or(section, |(name, _)| name).trim() == profile;
             continue;
         }
         let line = ["export ", "set ", "$env:"].iter().find_map(|word| line.strip_prefix(word)).unwrap_or(line);
@@ -59,7 +76,8 @@ pub fn of_profile(text: &str, profile: &str) -> Option<ProfileKey> {
         };
         *slot = Some(value.to_owned()).filter(|value| !value.is_empty());
     }
-    Some(ProfileKey { id: id?, secret: secret?, token })
+    let is_usable = [&id, &secret, &token].into_iter().flatten().all(|value| is_intact(value));
+    is_usable.then_some(ProfileKey { id: id?, secret: secret?, token })
 }
 
 /// A comment begins with `#` or `;` after white space, unless that is quoted or begins the value.
@@ -99,7 +117,7 @@ mod tests {
     fn the_files_of_all_libraries_are_read_alike() {
         let folder =
             std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/clients/conformance/credentials");
-        let read = |name: &str| crate::text::decode(&std::fs::read(folder.join(name)).unwrap()).unwrap();
+        let read = |name: &str| decode(&std::fs::read(folder.join(name)).unwrap()).unwrap();
         for row in read("expected.tsv").lines() {
             let mut cells = row.split('\t').map(str::to_owned);
             let name = cells.next().unwrap();

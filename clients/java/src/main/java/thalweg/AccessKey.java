@@ -48,7 +48,8 @@ public record AccessKey(String id, String secret) {
     public static AccessKey fromFile(Path path) {
         String text;
         try {
-            text = decode(Files.readAllBytes(path));
+            // A comment may be in another encoding.
+            text = decode(Files.readAllBytes(path), CodingErrorAction.REPLACE);
         } catch (IOException error) {
             throw new IllegalArgumentException("cannot read the access key in " + path + ": " + error, error);
         }
@@ -77,12 +78,12 @@ public record AccessKey(String id, String secret) {
     }
 
     /** Files saved on Windows may be UTF-16, or begin with a byte order mark. */
-    static String decode(byte[] content) throws IOException {
+    static String decode(byte[] content, CodingErrorAction onMalformed) throws IOException {
         boolean isUtf16 = content.length >= 2 && (content[0] & content[1] & 0xFE) == 0xFE;
         Charset charset = isUtf16 ? StandardCharsets.UTF_16 : StandardCharsets.UTF_8;
         String text =
                 charset.newDecoder()
-                        .onMalformedInput(CodingErrorAction.REPORT)
+                        .onMalformedInput(onMalformed)
                         .decode(java.nio.ByteBuffer.wrap(content))
                         .toString();
         return text.startsWith("\uFEFF") ? text.substring(1) : text;
@@ -90,6 +91,7 @@ public record AccessKey(String id, String secret) {
 
     private static Optional<AccessKey> find(String text) {
         Map<String, String> found = text.stripLeading().startsWith("{") ? fields(text) : linesOfDefaultProfile(text);
+        found.values().removeIf(value -> value.contains("\uFFFD"));
         boolean isComplete = found.containsKey("id") && found.containsKey("secret");
         return isComplete ? Optional.of(new AccessKey(found.get("id"), found.get("secret"))) : Optional.empty();
     }
@@ -108,7 +110,7 @@ public record AccessKey(String id, String secret) {
         for (String saved : text.lines().toList()) {
             String line = INVISIBLE_ENDS.matcher(withoutComment(saved)).replaceAll("");
             if (line.startsWith("[")) {
-                isDefault = line.replaceAll("[\\[\\] \t]", "").equals("default");
+                isDefault = line.split("]", 2)[0].replaceAll("[\\[ \t]", "").equals("default");
                 continue;
             }
             String[] parts = line.replaceFirst("^(export |set |\\$env:)", "").split("(?U)[=\\s]+", 2);

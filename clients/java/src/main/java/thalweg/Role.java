@@ -14,6 +14,7 @@ import java.io.IOException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.lang.ref.WeakReference;
+import java.nio.charset.CodingErrorAction;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -174,7 +175,7 @@ final class Role {
     private String readToken() {
         String token;
         try {
-            token = AccessKey.decode(Files.readAllBytes(tokenFile)).strip();
+            token = AccessKey.decode(Files.readAllBytes(tokenFile), CodingErrorAction.REPORT).strip();
         } catch (IOException error) {
             throw new IllegalArgumentException("cannot read the token in " + tokenFile + ": " + error, error);
         }
