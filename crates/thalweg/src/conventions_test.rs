@@ -161,6 +161,7 @@ fn a_wrong_guess_is_told_what_to_write() {
         ("sql --stats worker", "unexpected argument '--stats'"),
         ("topic create z --shard-count 3", "use '--shards'"),
         ("stream get z", "use 'describe'"),
+        ("import orders", "'thalweg import copy STREAM'"),
         ("version", "'--version'"),
         ("stream ls --json", "'-o json'"),
         ("--json stream ls", "'-o json'"),

@@ -156,6 +156,7 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
         ("--json", ["export"] | ["video", "clip"]) => return None,
         ("--json", _) if has("output") || command.is_subcommand_required_set() => "use '-o json'",
         ("convert" | "add-partitions", ["stream"]) => "use 'thalweg stream change STREAM --partitions N'",
+        (_, ["import"]) => "to start or resume an import, use 'thalweg import copy STREAM'",
         ("version", []) => "use '--version'",
         ("read" | "get" | "cat", []) | ("read" | "cat", ["stream"]) => "to read records, use 'thalweg tail STREAM'",
         ("write" | "send", [] | ["stream"]) => "to write records, use 'thalweg put STREAM'",

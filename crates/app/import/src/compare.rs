@@ -42,6 +42,8 @@ impl Import {
             true => (self.parts.source.list().await?.shards, self.state.shards(&self.header).await?),
             false => self.intact().await?,
         };
+        let examined = |state: &ShardState| state.compared.last.as_ref().map_or(0, |last| last.ordinal);
+        self.parts.progress.expect(states.values().map(|it| it.records().saturating_sub(examined(it))).sum());
         let comparisons =
             states.values().map(|state| self.compare_shard(state, source.contains_key(&state.pair.source)));
         futures::future::try_join_all(comparisons).await?;
@@ -109,17 +111,12 @@ impl Import {
             let mut page = reader.next().await?;
             let is_last =
                 page.is_end || page.records.last().map_or(page.has_caught_up, |last| last.number >= until.source);
-            self.parts.progress.count(page.records.len(), page.records.iter().map(SourceRecord::counted_bytes).sum());
-            if let Some(last) = page.records.last() {
-                let lag = Duration::from_millis(until.arrived.0.saturating_sub(last.arrived.0));
-                self.parts.progress.note_lag(pair.source, Some(lag));
-            }
             page.records.retain(|record| record.fits() && record.number <= until.source);
+            self.parts.progress.count(page.records.len(), page.records.iter().map(SourceRecord::counted_bytes).sum());
             comparison.page(&page.records, is_last).await?;
             drop(page);
             self.state.save_compared(&self.header, pair.source, &comparison.compared).await?;
             if is_last {
-                self.parts.progress.note_end(pair.source);
                 return Ok(());
             }
         }

@@ -154,11 +154,10 @@ impl Import {
             return Ok(Round::Changed);
         }
         let is_read = |state: &ShardState| state.is_done || tasks.ended.contains(&state.pair.source);
-        if until == CopyUntil::CaughtUp
-            && tasks.set.is_empty()
-            && !awaits_children
-            && survey.states.values().all(is_read)
-        {
+        if tasks.set.is_empty() && *awaits_children {
+            return Err(ImportError::Busy("the source does not list the children of a closed shard".to_owned()));
+        }
+        if until == CopyUntil::CaughtUp && tasks.set.is_empty() && survey.states.values().all(is_read) {
             return Ok(Round::Ended(CopyEnd::CaughtUp));
         }
         Ok(Round::Unchanged)

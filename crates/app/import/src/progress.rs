@@ -25,6 +25,8 @@ struct Counts {
     step: &'static str,
     records: u64,
     bytes: u64,
+    /// The records that the step will read, if that is known, and since when.
+    expected: Option<(u64, Instant)>,
     /// The shards that are being read. A lag is unknown before the first page.
     lags: BTreeMap<ShardId, Option<Duration>>,
     forecast: Forecast,
@@ -38,7 +40,9 @@ pub struct Status {
     pub step: &'static str,
     /// The records of this step.
     pub records: u64,
-    /// Their data and keys.
+    /// The records that the step will read, if that is known.
+    pub expected_records: Option<u64>,
+    /// The data and keys that were read.
     pub bytes: u64,
     /// The recent rate.
     pub bytes_per_second: u64,
@@ -46,7 +50,7 @@ pub struct Status {
     pub shards: usize,
     /// The age of the oldest unread record, if it is known.
     pub lag: Option<Duration>,
-    /// When the lag will be zero.
+    /// When the lag will be zero, or the expected records will have been read.
     pub time_left: TimeLeft,
     /// A failure that is being retried.
     pub trouble: Option<String>,
@@ -66,12 +70,19 @@ impl Progress {
         let sample = lag.map(|lag| Sample { at: self.began.elapsed(), lag, bytes: counts.bytes });
         let (time_left, bytes_per_second) = sample.map_or((TimeLeft::Unknown, 0), |it| counts.forecast.add(it));
         let trouble = counts.trouble.clone().filter(|(_, at)| at.elapsed() < TROUBLE_SHOWN).map(|(text, _)| text);
-        let Counts { step, records, bytes, .. } = *counts;
-        Status { step, records, bytes, bytes_per_second, shards: counts.lags.len(), lag, time_left, trouble }
+        let Counts { step, records, bytes, expected, .. } = *counts;
+        let time_left = expected.map_or(time_left, |(all, since)| TimeLeft::of_count(records, all, since.elapsed()));
+        let expected_records = expected.map(|(all, _)| all);
+        let shards = counts.lags.len();
+        Status { step, records, expected_records, bytes, bytes_per_second, shards, lag, time_left, trouble }
     }
 
     pub(crate) fn begin(&self, step: &'static str) {
         *self.counts.lock() = Counts { step, ..Counts::default() };
+    }
+
+    pub(crate) fn expect(&self, records: u64) {
+        self.counts.lock().expected = Some((records, Instant::now()));
     }
 
     pub(crate) fn warn(&self, text: &str) {

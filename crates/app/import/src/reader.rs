@@ -103,7 +103,7 @@ impl<'i> SourceReader<'i> {
             }
         };
         let asked = self.began.elapsed();
-        let limit = self.pace.limit().max(1 + usize::from(self.is_new));
+        let limit = self.pace.limit(asked).max(1 + usize::from(self.is_new));
         let fetched = source.records(iterator, limit).await?;
         let mut records = fetched.records;
         let behind = Duration::from_millis(fetched.millis_behind_latest);

@@ -25,6 +25,16 @@ pub enum TimeLeft {
     NotGaining,
 }
 
+impl TimeLeft {
+    /// For a reader that has read `done` of `all` records in the time `spent`.
+    pub(crate) fn of_count(done: u64, all: u64, spent: Duration) -> TimeLeft {
+        match done > 0 && spent >= SPAN_MIN {
+            true => TimeLeft::About(spent.mul_f64(all.saturating_sub(done) as f64 / done as f64)),
+            false => TimeLeft::Unknown,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
     /// The time since the run began.
@@ -67,6 +77,13 @@ mod tests {
         let mut forecast = Forecast::default();
         let sample = |at| Sample { at: Duration::from_secs(at), lag: Duration::from_secs(lag_secs(at)), bytes: at * 7 };
         (0..=60).map(|at| forecast.add(sample(at))).last().unwrap()
+    }
+
+    #[test]
+    fn a_known_number_of_records_takes_as_long_as_the_first_ones_suggest() {
+        let minute = Duration::from_secs(60);
+        assert_eq!(TimeLeft::of_count(10, 40, minute), TimeLeft::About(3 * minute));
+        assert_eq!(TimeLeft::of_count(0, 40, minute), TimeLeft::Unknown);
     }
 
     #[test]

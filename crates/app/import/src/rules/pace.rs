@@ -10,7 +10,7 @@ use std::time::Duration;
 /// What AWS allows all readers of one shard together.
 pub const SHARD_BYTES_PER_SECOND: u64 = 2 * 1024 * 1024;
 const SHARD_CALLS_PER_SECOND: f64 = 5.0;
-/// A page is larger than the byte rate divided by the call rate, so that uneven pages do not lower the byte rate.
+/// The usual page. A reader that is late, because of short pages or a slow network, requests up to twice as much.
 const PAGE_BYTES: usize = 512 * 1024;
 /// The most records that GetRecords returns.
 const RECORDS_MAX: usize = 10_000;
@@ -19,43 +19,53 @@ const RECORDS_FIRST: usize = 2;
 /// A few small records say little about the next ones.
 const GROWTH_MAX: usize = 16;
 /// How much of a delay is made up for.
-const SLACK: Duration = Duration::from_millis(250);
+const SLACK: Duration = Duration::from_millis(500);
 /// The least time between the calls of a reader that has caught up.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When to read next, and how many records.
+/// When to read next, and how many records. Times count from the start of the reader.
 #[derive(Clone, Debug)]
 pub(crate) struct Pace {
     bytes_per_second: f64,
-    /// The time since the reader began.
-    due: Duration,
-    limit: usize,
+    bytes_due: Duration,
+    call_due: Duration,
+    /// The mean of the last page with records.
+    record_bytes: usize,
+    records_max: usize,
 }
 
 impl Pace {
     pub(crate) fn new(bytes_per_second: u64) -> Pace {
-        Pace { bytes_per_second: bytes_per_second as f64, due: Duration::ZERO, limit: RECORDS_FIRST }
+        Pace {
+            bytes_per_second: bytes_per_second as f64,
+            bytes_due: Duration::ZERO,
+            call_due: Duration::ZERO,
+            record_bytes: 1,
+            records_max: RECORDS_FIRST,
+        }
     }
 
     pub(crate) fn due(&self) -> Duration {
-        self.due
+        self.bytes_due.max(self.call_due)
     }
 
-    pub(crate) fn limit(&self) -> usize {
-        self.limit
+    pub(crate) fn limit(&self, now: Duration) -> usize {
+        let owed = now.saturating_sub(self.bytes_due).min(SLACK).as_secs_f64() * self.bytes_per_second;
+        (PAGE_BYTES + PAGE_BYTES.min(owed as usize)).div_ceil(self.record_bytes).min(self.records_max)
     }
 
     /// Charges a page that was requested at the time `asked`.
     pub(crate) fn charge(&mut self, asked: Duration, records: usize, bytes: usize, is_newest: bool) {
         let share = self.bytes_per_second / SHARD_BYTES_PER_SECOND as f64;
-        let seconds = (bytes as f64 / self.bytes_per_second).max(1.0 / (share * SHARD_CALLS_PER_SECOND));
-        self.due = self.due.max(asked.saturating_sub(SLACK)) + Duration::from_secs_f64(seconds);
+        let later = |due: Duration, secs| due.max(asked.saturating_sub(SLACK)) + Duration::from_secs_f64(secs);
+        self.bytes_due = later(self.bytes_due, bytes as f64 / self.bytes_per_second);
+        self.call_due = later(self.call_due, 1.0 / (share * SHARD_CALLS_PER_SECOND));
         if is_newest {
-            self.due = self.due.max(asked + IDLE_INTERVAL);
+            self.call_due = self.call_due.max(asked + IDLE_INTERVAL);
         }
-        if records > 0 {
-            let fitting = (PAGE_BYTES * records).div_ceil(bytes.max(1));
-            self.limit = fitting.min(self.limit.max(records * GROWTH_MAX)).clamp(1, RECORDS_MAX);
+        if let Some(mean) = bytes.checked_div(records) {
+            self.record_bytes = mean.max(1);
+            self.records_max = self.records_max.max(records * GROWTH_MAX).min(RECORDS_MAX);
         }
     }
 }
@@ -66,33 +76,62 @@ mod tests {
 
     use super::*;
 
+    const MIB: usize = 1024 * 1024;
+
+    /// Reads 400 pages of a backlog, and returns the used shares of the bytes and the calls that `rate` allows.
+    fn shares(
+        rate: u64,
+        record_bytes: usize,
+        latency: Duration,
+        mut returned: impl FnMut(usize) -> usize,
+    ) -> (f64, f64) {
+        let mut pace = Pace::new(rate);
+        let mut now = Duration::ZERO;
+        let mut bytes = 0;
+        for _ in 0..400 {
+            let records = returned(pace.limit(now));
+            assert!(records * record_bytes <= MIB + RECORDS_FIRST * record_bytes);
+            pace.charge(now, records, records * record_bytes, false);
+            bytes += records * record_bytes;
+            now = pace.due().max(now + latency);
+        }
+        let allowed = now.as_secs_f64() * rate as f64;
+        (bytes as f64 / allowed, 400.0 / (5.0 * allowed / (2 * MIB) as f64))
+    }
+
     proptest! {
         #[test]
         fn a_backlog_is_read_at_the_rate_and_within_the_share_of_calls(
             rate in 100_000..8_000_000u64,
-            record_bytes in 60..1_048_576usize,
+            record_bytes in 60..MIB,
         ) {
-            let mut pace = Pace::new(rate);
-            let mut bytes = 0;
-            for _ in 0..200 {
-                let page = pace.limit() * record_bytes;
-                prop_assert!(page < PAGE_BYTES + RECORDS_FIRST * record_bytes);
-                pace.charge(pace.due(), pace.limit(), page, false);
-                bytes += page;
-            }
-            let seconds = pace.due().as_secs_f64();
-            let used = bytes as f64 / seconds / rate as f64;
-            prop_assert!((0.97..1.001).contains(&used), "{used}");
-            prop_assert!(200.0 / seconds <= 5.001 * rate as f64 / SHARD_BYTES_PER_SECOND as f64);
+            let (bytes, calls) = shares(rate, record_bytes, Duration::ZERO, |limit| limit);
+            prop_assert!((0.97..1.001).contains(&bytes) && calls < 1.001, "{bytes} {calls}");
         }
     }
 
     #[test]
+    fn short_pages_and_a_slow_network_do_not_lower_the_rate() {
+        let mut stored_batches = [253, 3].into_iter().cycle();
+        let mut left = 0;
+        let until_batch_ends = |limit: usize| {
+            if left == 0 {
+                left = stored_batches.next().unwrap();
+            }
+            let records = limit.min(left);
+            left -= records;
+            records
+        };
+        assert!(shares(MIB as u64, 4_096, Duration::ZERO, until_batch_ends).0 > 0.95);
+        assert!(shares(MIB as u64, 4_096, Duration::from_millis(900), |limit| limit).0 > 0.95);
+    }
+
+    #[test]
     fn a_pause_is_not_made_up_for_and_an_idle_shard_is_polled_once_per_second() {
-        let mut pace = Pace::new(1024 * 1024);
+        let mut pace = Pace::new(MIB as u64);
         let minute = Duration::from_secs(60);
-        pace.charge(minute, 1, 1024 * 1024, false);
-        assert_eq!(pace.due(), minute + Duration::from_millis(750));
+        pace.charge(minute, 1, MIB, false);
+        assert_eq!(pace.due(), minute + Duration::from_millis(500));
         pace.charge(2 * minute, 0, 0, true);
         assert_eq!(pace.due(), 2 * minute + IDLE_INTERVAL);
     }

@@ -11,12 +11,19 @@ use crate::human;
 use crate::output::{Listing, tell};
 
 pub(super) fn progress(status: &Status) -> String {
-    let Status { step, records, bytes, bytes_per_second, shards, lag, time_left, trouble } = status;
+    let Status { step, records, expected_records, bytes, bytes_per_second, shards, lag, time_left, trouble } = status;
     if let Some(trouble) = trouble {
         return format!("{step}: {trouble}; trying again");
     }
     if *records == 0 && *shards == 0 {
         return (*step).to_owned();
+    }
+    match (expected_records, time_left) {
+        (Some(all), TimeLeft::About(left)) => {
+            return format!("{step}: {records} of {all} records, about {} left", about(*left));
+        }
+        (Some(all), _) => return format!("{step}: {records} of {all} records"),
+        (None, _) => {}
     }
     let done = format!("{step}: {records} records, {}", human::bytes(*bytes));
     let Some(lag) = lag else { return done };
