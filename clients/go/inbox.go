@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// busyMax is how long a handler or the listener may take before the worker stops reporting its batch wait.
+const busyMax = 10 * time.Second
+
 // inbox has the records that the cluster has delivered to a worker, until they are acknowledged. It knows no network:
 // a membership passes messages in and out.
 //
@@ -24,6 +27,8 @@ type inbox struct {
 	// A batch waits this long for so many records.
 	batchWait    time.Duration
 	batchRecords int
+	// When each running call of the program began: a handler's by its *lane, and the listener's by its *lease.
+	busySince map[any]time.Time
 	// No records come any more. Those are left which must be handled before later ones can be acknowledged.
 	isStopping bool
 	// No records are handed out any more.
@@ -45,6 +50,7 @@ type delivery struct {
 
 func newInbox(byKey bool) *inbox {
 	made := &inbox{lanes: lanes{byKey: byKey, known: map[laneID]*lane{}}, control: &Control{}}
+	made.busySince = map[any]time.Time{}
 	made.changed = sync.NewCond(&made.mu)
 	return made
 }
@@ -85,14 +91,33 @@ func (in *inbox) take(ctx context.Context, most int, into []*Record) (*lane, []*
 // notify calls the listener without the lock.
 func (in *inbox) notify(ctx context.Context, of *lease) error {
 	event := of.event()
+	in.beginCall(of)
 	in.mu.Unlock()
 	defer func() {
 		in.mu.Lock()
+		delete(in.busySince, of)
 		in.events.end()
 		in.offer(of)
 		in.changed.Broadcast()
 	}()
 	return in.events.listener(context.WithoutCancel(ctx), event)
+}
+
+// beginCall notes that a handler or the listener is about to be called.
+func (in *inbox) beginCall(key any) {
+	if in.batchWait > 0 {
+		in.busySince[key] = time.Now()
+	}
+}
+
+// reportedWait is the batch wait for a heartbeat. It is 0 while the program is stuck, because the wait would hide that.
+func (in *inbox) reportedWait(now time.Time) time.Duration {
+	for _, since := range in.busySince {
+		if now.Sub(since) > busyMax {
+			return 0
+		}
+	}
+	return in.batchWait
 }
 
 // takeNow returns no lane if no record may be handled now.
@@ -101,6 +126,7 @@ func (in *inbox) takeNow(most int, into []*Record) (*lane, []*Record) {
 	if lane != nil {
 		lane.shard = taken[0].lease.shard
 		in.events.countHandlers(lane.shard, 1)
+		in.beginCall(lane)
 	}
 	records := slices.Grow(into, len(taken))
 	for _, one := range taken {
@@ -117,6 +143,7 @@ func (in *inbox) free(lane *lane) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.events.countHandlers(lane.shard, -1)
+	delete(in.busySince, lane)
 	in.lanes.free(lane)
 	if in.isStopping {
 		in.changed.Broadcast()

@@ -187,7 +187,7 @@ func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 
 // heartbeat reports the waits that the program has chosen, so that the group does not count as late because of them.
 func (s *session) heartbeat() *thalwegv1.Heartbeat {
-	waitMs := math.Ceil(float64(s.inbox.batchWait) / float64(time.Millisecond))
+	waitMs := math.Ceil(float64(s.inbox.reportedWait(time.Now())) / float64(time.Millisecond))
 	heartbeat := &thalwegv1.Heartbeat{BatchWaitMs: uint64(waitMs)}
 	for id, of := range s.leases {
 		if s.inbox.control.isPaused(of.lineage) {

@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -18,6 +19,38 @@ func TestAHeartbeatIsAnsweredOnce(t *testing.T) {
 	if len(session.due) != 1 || len(first) != 1 || first[0].GetHeartbeat() == nil || len(second) != 0 {
 		t.Fatal(first, second)
 	}
+}
+
+func TestTheBatchWaitIsNotReportedWhileTheProgramIsStuck(t *testing.T) {
+	inbox := newInbox(false)
+	inbox.batchRecords, inbox.batchWait = 2, time.Hour
+	expectLater := func(wait time.Duration) {
+		t.Helper()
+		soon, later := inbox.reportedWait(time.Now().Add(busyMax/2)), inbox.reportedWait(time.Now().Add(2*busyMax))
+		if soon != time.Hour || later != wait {
+			t.Fatal(soon, later)
+		}
+	}
+	inbox.events = events{handlers: map[uint32]int{}, listener: func(context.Context, ShardEvent) error {
+		expectLater(0)
+		return nil
+	}}
+	session := inbox.begin()
+	leased := &thalwegv1.WorkResponse_Leased{Leased: &thalwegv1.Leased{Lease: 7}}
+	if err := session.receive(&workMessage{response: thalwegv1.WorkResponse{What: leased}}); err != nil {
+		t.Fatal(err)
+	}
+	inbox.receive(session.leases[7], make([]Record, 2))
+	expectLater(time.Hour)
+
+	lane, _, err := inbox.take(context.Background(), 2, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectLater(0)
+	// The program may acknowledge the batch later.
+	inbox.free(lane)
+	expectLater(time.Hour)
 }
 
 func TestAHeartbeatReportsTheBatchWaitAndThePausedLeases(t *testing.T) {

@@ -4,6 +4,7 @@ import copy
 import pickle
 import random
 import threading
+import time
 
 import pytest
 
@@ -187,3 +188,25 @@ def test_a_heartbeat_reports_the_batch_wait_and_the_paused_leases() -> None:
     assert answer().paused_leases == [8]
     shards.set_paused((), is_paused=True)
     assert answer().paused_leases == [7, 8]
+
+
+def test_the_batch_wait_is_not_reported_while_the_program_is_stuck() -> None:
+    shards = Shards(has_listener=True)
+    shards.max_wait = 3600
+    session = Session(Join(), threading.RLock(), lambda: None, by_key=False, shards=shards)
+    session.receive(WorkResponse(leased=Leased(lease=7, shard=1)))
+
+    def waits() -> list[float]:
+        return [shards.reported_wait(time.monotonic() + seconds) for seconds in (5, 11)]
+
+    assert shards.begin_event(set())
+    assert waits() == [3600, 0]
+    shards.end_event()
+    assert waits() == [3600, 3600]
+
+    shards.begin_call((1, "stuck"))
+    shards.begin_call((1, "quick"))
+    shards.end_call((1, "quick"))
+    assert waits() == [3600, 0]
+    shards.end_call((1, "stuck"))
+    assert waits() == [3600, 3600]

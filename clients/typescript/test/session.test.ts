@@ -249,3 +249,25 @@ test("a heartbeat reports the batch wait and the paused leases", () => {
   shards.setPaused([], true);
   assertPaused(7n, 8n);
 });
+
+test("the batch wait is not reported while the program is stuck", async () => {
+  const shards = new Shards(undefined, () => undefined);
+  shards.maxWaitMs = 60_000;
+  const scene = new Scene("shard");
+  scene.session = new Session(scene.lanes, () => undefined, shards);
+  scene.lease(7n, 1);
+  const waits = (): number[] => [5_000, 11_000].map((ms) => shards.reportedWaitMs(performance.now() + ms));
+
+  const notified = shards.takeEvent()!();
+  assert.deepEqual(waits(), [60_000, 0]);
+  await notified;
+  assert.deepEqual(waits(), [60_000, 60_000]);
+
+  const [stuck, quick] = [{}, {}];
+  shards.beginCall(stuck);
+  shards.beginCall(quick);
+  shards.endCall(quick);
+  assert.deepEqual(waits(), [60_000, 0]);
+  shards.endCall(stuck);
+  assert.deepEqual(waits(), [60_000, 60_000]);
+});

@@ -42,6 +42,7 @@ use thalweg_proto::v1::Join;
 use thalweg_types::{Attributes, SequenceNumber, ShardId, StreamName};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 pub use self::control::{Control, ShardChange, ShardEvent, WorkItem};
 use self::inbox::Inbox;
@@ -292,12 +293,15 @@ impl Worker {
     /// As [`Worker::next`], with the events of the shards. An application that collects records has to acknowledge them
     /// when their shard is revoked or has ended.
     pub async fn next_item(&mut self) -> Option<Result<WorkItem, WorkError>> {
+        self.inbox.set_busy_since(None);
         self.slice.renew().await;
         let hand_out = |item: &WorkItem| match item {
             WorkItem::Batch(batch) => batch.end().is_some_and(|end| self.leases.lock().hand_out(batch.lease, end)),
             WorkItem::Shard(_) => true,
         };
-        self.inbox.next(hand_out).await
+        let item = self.inbox.next(hand_out).await;
+        self.inbox.set_busy_since(Some(Instant::now()));
+        item
     }
 
     /// A handle with which other tasks can watch, pause and stop the worker.

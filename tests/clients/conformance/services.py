@@ -184,16 +184,22 @@ def only_a_stuck_worker_makes_its_group_late(agent, cluster, _together):
         "batching": {"form": "batches", "batch_records": 500, "batch_wait_ms": HOUR_MS},
         "paused": {},
         "stuck": {"handle_ms": 25_000},
+        "stuck-batch": {"form": "batches", "batch_records": 2, "batch_wait_ms": HOUR_MS, "handle_ms": 25_000},
     }
+    if agent.name == "rust":
+        # Only this library has a loop over batches. The loop receives a full batch, and acknowledges it later.
+        workers["collecting"] = {"form": "collect", "batch_records": 2, "batch_wait_ms": HOUR_MS}
     for name, fields in workers.items():
         agent.do("create_group", f"group-{name}", group=name)
         agent.send("work", name, group=name, events=True, **fields)
         agent.wait(name, "shard")
     agent.stats("paused", "pause")
-    agent.do("produce", "producer", records=1)
+    agent.do("produce", "producer", records=2)
     eventually("the stuck worker is late", lambda: "late" in states(agent, cluster, "stuck"))
+    eventually("the stuck batch handler is late", lambda: "late" in states(agent, cluster, "stuck-batch"))
     eventually("the paused worker is only paused", lambda: list(states(agent, cluster, "paused")) == ["paused"])
-    assert states(agent, cluster, "batching") == {}
+    for name in workers.keys() & {"batching", "collecting"}:
+        assert states(agent, cluster, name) == {}, name
     agent.stats("paused", "resume")
     eventually("the resumed worker is well", lambda: not states(agent, cluster, "paused"))
     for name in workers:

@@ -192,7 +192,7 @@ class Session:
     def _heartbeat(self) -> Heartbeat:
         """Reports the waits that the program has chosen, so that the group does not count as late because of them."""
         return Heartbeat(
-            batch_wait_ms=math.ceil(self._shards.max_wait * 1000),
+            batch_wait_ms=math.ceil(self._shards.reported_wait(time.monotonic()) * 1000),
             paused_leases=[number for number, lease in self._leases.items() if self._shards.is_paused(lease)],
         )
 

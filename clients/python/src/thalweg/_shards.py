@@ -6,11 +6,15 @@ come one at a time, and never while a handler has a record of their shard.
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
     from thalweg._session import LaneName, Lease
+
+# How long a handler or the listener may take before the worker stops reporting its batch wait.
+_BUSY_SECONDS_MAX = 10.0
 
 
 @dataclass(frozen=True)
@@ -39,6 +43,22 @@ class Shards:
         #: A lease for each event that the program has not finished, in order.
         self.events: list[Lease] = []
         self._notifying: Lease | None = None
+        #: When each running call of the program began: a handler's by its lane, and the listener's by its lease.
+        self._busy_since: dict[LaneName | Lease, float] = {}
+
+    def begin_call(self, key: LaneName | Lease) -> None:
+        """Notes that a handler or the listener is about to be called."""
+        if self.max_wait:
+            self._busy_since[key] = time.monotonic()
+
+    def end_call(self, key: LaneName | Lease) -> None:
+        """Notes that the call has returned."""
+        self._busy_since.pop(key, None)
+
+    def reported_wait(self, now: float) -> float:
+        """The batch wait for a heartbeat. It is 0 while the program is stuck, because the wait would hide that."""
+        is_stuck = now - min(self._busy_since.values(), default=now) > _BUSY_SECONDS_MAX
+        return 0.0 if is_stuck else self.max_wait
 
     def set_paused(self, shards: tuple[int, ...], *, is_paused: bool) -> None:
         """Pauses or resumes these shards; without any, all."""
@@ -81,6 +101,7 @@ class Shards:
         for lease in self.events:
             if lease.shard not in blocked and not (lease.is_announced and (lease.held or lease.lanes)):
                 self._notifying = lease
+                self.begin_call(lease)
                 return ShardEvent(_kind(lease), lease.shard, lease.token)
             blocked.add(lease.shard)
         return None
@@ -89,6 +110,7 @@ class Shards:
         """Notes that the listener has returned."""
         lease, self._notifying = self._notifying, None
         assert lease is not None, "an event has begun"
+        self.end_call(lease)
         self.events.remove(lease)
         lease.is_announced = True
         lease.session.offer(lease)

@@ -569,7 +569,9 @@ class Worker:
             return event
         records = membership.take(self._busy, limit)
         if records and reserve:
-            self._busy.add(lane_name(records[0], by_key=self._by_key))
+            lane = lane_name(records[0], by_key=self._by_key)
+            self._busy.add(lane)
+            self._shards.begin_call(lane)
         return records or None
 
     def _take(self, limit: int, *, reserve: bool = False) -> Sequence[Record]:
@@ -615,7 +617,9 @@ class Worker:
     def _free(self, records: Sequence[Record]) -> None:
         """Lets the next records of the lane be handled."""
         with self._lock:
-            self._busy.discard(lane_name(records[0], by_key=self._by_key))
+            lane = lane_name(records[0], by_key=self._by_key)
+            self._busy.discard(lane)
+            self._shards.end_call(lane)
             if self._is_stopping:
                 # All other handlers may be done.
                 self._waiting.wake_all()

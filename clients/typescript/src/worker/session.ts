@@ -156,7 +156,7 @@ export class Session {
   #heartbeat(): Heartbeat {
     const paused = [...this.#leases.values()].filter((lease) => this.#shards.isPaused(lease));
     return Heartbeat.create({
-      batchWaitMs: BigInt(Math.ceil(this.#shards.maxWaitMs)),
+      batchWaitMs: BigInt(Math.ceil(this.#shards.reportedWaitMs(performance.now()))),
       pausedLeases: paused.map((lease) => lease.id),
     });
   }

@@ -8,6 +8,9 @@
 import type { ShardEvent } from "./event.js";
 import type { Lease } from "./session.js";
 
+/** How long a handler or the listener may take before the worker stops reporting its batch wait. */
+const BUSY_MAX_MS = 10_000;
+
 export class Shards {
   maxRecords = 1;
   maxWaitMs = 0;
@@ -20,6 +23,8 @@ export class Shards {
   readonly #paused = new Map<number, boolean>();
   /** The number of handlers that have records of each shard. */
   readonly #handlers = new Map<number, number>();
+  /** When each running call of the program began: a handler's by its batch, and the listener's by its lease. */
+  readonly #busySince = new Map<object, number>();
   /** A lease for each event that the program has not finished, in order. */
   #events: Lease[] = [];
   #notifying: Lease | undefined;
@@ -59,6 +64,21 @@ export class Shards {
     else this.#handlers.set(shard, count);
   }
 
+  /** Notes that a handler or the listener is about to be called. */
+  beginCall(key: object): void {
+    if (this.maxWaitMs > 0) this.#busySince.set(key, performance.now());
+  }
+
+  endCall(key: object): void {
+    this.#busySince.delete(key);
+  }
+
+  /** The batch wait for a heartbeat. It is 0 while the program is stuck, because the wait would hide that. */
+  reportedWaitMs(now: number): number {
+    const [oldest = now] = this.#busySince.values();
+    return now - oldest > BUSY_MAX_MS ? 0 : this.maxWaitMs;
+  }
+
   open(lease: Lease): void {
     lease.isOpen = this.#listener !== undefined;
     lease.isAnnounced = !lease.isOpen;
@@ -88,7 +108,9 @@ export class Shards {
   }
 
   async #notify(lease: Lease): Promise<void> {
+    this.beginCall(lease);
     await this.#listener?.({ kind: kindOf(lease), shard: lease.shard, token: lease.token });
+    this.endCall(lease);
     this.#events.splice(this.#events.indexOf(lease), 1);
     this.#notifying = undefined;
     lease.isAnnounced = true;

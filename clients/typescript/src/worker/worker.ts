@@ -513,6 +513,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     const handleNext = async (batch: Delivery[]): Promise<void> => {
       const { shard } = batch[0]!.record;
       shards.countHandlers(shard, 1);
+      shards.beginCall(batch);
       const writes = new Forwarded();
       const call = (): unknown => this.#call(handle, batch, writes);
       const limitMs = this.#queue?.timeLimitMs ?? 0;
@@ -529,6 +530,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         // Before the lane is free: its next record must not be handled before this one.
         this.#onFailure(batch, error);
       }
+      shards.endCall(batch);
       shards.countHandlers(shard, -1);
       writes.end();
       supply.free?.(batch[0]!);

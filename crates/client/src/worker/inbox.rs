@@ -71,7 +71,12 @@ impl Inbox {
 
     /// The answer to a heartbeat of the node in this call.
     pub(super) fn heartbeat(&self, call: u64) -> Heartbeat {
-        self.state.lock().pending.heartbeat(call)
+        self.state.lock().pending.heartbeat(call, Instant::now())
+    }
+
+    /// Notes when the application received the oldest item that it is still busy with.
+    pub(super) fn set_busy_since(&self, since: Option<Instant>) {
+        self.state.lock().pending.set_busy_since(since);
     }
 
     pub(super) fn is_stopping(&self) -> bool {

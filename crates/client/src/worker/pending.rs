@@ -12,6 +12,9 @@ use tokio::time::Instant;
 
 use super::{GroupBatch, LeaseId, RecordPlace, ShardChange, ShardEvent, WorkItem};
 
+/// How long the application may be busy with one item before the worker stops reporting its batch wait.
+const BUSY_MAX: Duration = Duration::from_secs(10);
+
 /// How large a batch should be, and how long its first record may wait for that.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batching {
@@ -34,6 +37,8 @@ pub(super) struct Pending {
     /// The shards that were paused or resumed by their numbers.
     paused: BTreeMap<ShardId, bool>,
     is_stopping: bool,
+    /// When the application received the oldest item that it is still busy with.
+    busy_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -64,6 +69,7 @@ impl Pending {
             are_all_paused: false,
             paused: BTreeMap::new(),
             is_stopping: false,
+            busy_since: None,
         }
     }
 
@@ -162,11 +168,17 @@ impl Pending {
         lineage.find_map(|shard| self.paused.get(&shard).copied()).unwrap_or(self.are_all_paused)
     }
 
+    pub(super) fn set_busy_since(&mut self, since: Option<Instant>) {
+        self.busy_since = since;
+    }
+
     /// Reports the waits that the application has chosen, so that the group does not count as late because of them.
-    pub(super) fn heartbeat(&self, call: u64) -> Heartbeat {
+    /// The batch wait is omitted while the application is stuck, because it would hide that.
+    pub(super) fn heartbeat(&self, call: u64, now: Instant) -> Heartbeat {
+        let is_stuck = self.busy_since.is_some_and(|since| now > since + BUSY_MAX);
         let paused = self.leases.iter().filter(|(id, lease)| id.call == call && self.is_paused(lease));
         Heartbeat {
-            batch_wait_ms: self.batching.wait_max.as_millis() as u64,
+            batch_wait_ms: if is_stuck { 0 } else { self.batching.wait_max.as_millis() as u64 },
             paused_leases: paused.map(|(id, _)| id.lease).collect(),
             ..Heartbeat::default()
         }
@@ -251,6 +263,20 @@ mod tests {
             begin_with_batch(&mut pending, call, now);
         }
         assert_eq!(taken(&mut pending, now + wait_max), ["Lost", "Assigned", "batch 3"]);
+    }
+
+    #[test]
+    fn the_batch_wait_is_not_reported_while_the_application_is_stuck() {
+        let now = Instant::now();
+        let mut pending = Pending::new(Batching { records_max: 2, wait_max: Duration::from_secs(3_600) });
+        begin_with_batch(&mut pending, 1, now);
+        pending.pause(None);
+        pending.set_busy_since(Some(now));
+        assert_eq!(pending.heartbeat(1, now + BUSY_MAX).batch_wait_ms, 3_600_000);
+        let later = now + 2 * BUSY_MAX;
+        assert_eq!(pending.heartbeat(1, later), Heartbeat { paused_leases: vec![1], ..Heartbeat::default() });
+        pending.set_busy_since(None);
+        assert_eq!(pending.heartbeat(1, later).batch_wait_ms, 3_600_000);
     }
 
     #[tokio::test]

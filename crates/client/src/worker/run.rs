@@ -2,6 +2,7 @@
 //!
 //! Holds: a dead letter is durable before the position passes its record.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::pin::pin;
 use std::time::Duration;
@@ -110,6 +111,8 @@ impl<E> Run<E> {
         handle: impl Fn(GroupRecord) -> F,
     ) -> Result<(), RunError<E>> {
         let (mut running, mut stop, mut is_stopping) = (FuturesUnordered::new(), pin!(stop), false);
+        // When each running task started, by its number.
+        let mut started_at = BTreeMap::new();
         loop {
             self.worker.slice.renew().await;
             let is_paused = !is_stopping && self.worker.inbox.is_paused();
@@ -122,13 +125,16 @@ impl<E> Run<E> {
                     Work::Handle(mut records) => Either::Left(handle(records.swap_remove(0))),
                     Work::GiveUp(records) => Either::Right(self.write(records)),
                 };
+                let number = started_at.last_key_value().map_or(0_u64, |(last, _)| last + 1);
+                started_at.insert(number, Instant::now());
                 running.push(async move {
                     match ended {
-                        Either::Left(handled) => (lane, Ended::Handled(handled.await)),
-                        Either::Right(written) => (lane, Ended::Written(written.await)),
+                        Either::Left(handled) => (number, lane, Ended::Handled(handled.await)),
+                        Either::Right(written) => (number, lane, Ended::Written(written.await)),
                     }
                 });
             }
+            self.worker.inbox.set_busy_since(started_at.values().next().copied());
             is_stopping |= self.error.is_some();
             if is_stopping && running.is_empty() {
                 break;
@@ -136,7 +142,10 @@ impl<E> Run<E> {
             let due_at = self.lanes.due_at().filter(|_| !is_stopping && !is_paused && running.len() < at_once.max(1));
             let pause = due_at.map(|at| at.saturating_sub(self.began.elapsed()).min(SLEEP_MAX));
             tokio::select! {
-                Some((lane, ended)) = running.next() => self.finish(&lane, ended),
+                Some((number, lane, ended)) = running.next() => {
+                    started_at.remove(&number);
+                    self.finish(&lane, ended);
+                }
                 next = self.worker.inbox.next(|_| true), if !is_stopping => match next {
                     Some(Ok(WorkItem::Batch(batch))) => self.add(batch),
                     Some(Ok(WorkItem::Shard(_))) => {}

@@ -47,6 +47,7 @@ final class GroupSource implements Source {
         List<StreamRecord> taken = lanes.take(max);
         if (!taken.isEmpty()) {
             shards.countHandlers(taken.get(0).shard(), 1);
+            shards.beginCall(lanes.id(taken.get(0)));
         }
         return taken;
     }
@@ -92,6 +93,7 @@ final class GroupSource implements Source {
     @Override
     public void free(StreamRecord record) {
         shards.countHandlers(record.shard(), -1);
+        shards.endCall(lanes.id(record));
         lanes.free(record);
     }
 

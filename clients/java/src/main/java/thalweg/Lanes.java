@@ -85,7 +85,7 @@ final class Lanes {
         }
     }
 
-    private Object id(StreamRecord record) {
+    Object id(StreamRecord record) {
         return isByKey ? record.partitionKey() : (Object) record.shard();
     }
 }

@@ -88,7 +88,7 @@ final class Session {
     /** Reports the waits that the program has chosen, so that the group does not count as late because of them. */
     private Heartbeat heartbeat() {
         Heartbeat.Builder heartbeat = Heartbeat.newBuilder();
-        heartbeat.setBatchWaitMs((long) Math.ceil(shards.batchWaitNanos / 1e6));
+        heartbeat.setBatchWaitMs((long) Math.ceil(shards.reportedWaitNanos(System.nanoTime()) / 1e6));
         leases.forEach((id, lease) -> {
             if (shards.isPaused(lease)) {
                 heartbeat.addPausedLeases(id);

@@ -1,5 +1,6 @@
 package thalweg;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -17,6 +18,9 @@ import java.util.Set;
  * at a time, and never while a handler has a record of their shard.
  */
 final class Shards {
+    /** How long a handler or the listener may take before the worker stops reporting its batch wait. */
+    private static final Duration BUSY_MAX = Duration.ofSeconds(10);
+
     int batchRecords = 1;
     long batchWaitNanos;
 
@@ -33,6 +37,9 @@ final class Shards {
 
     /** The number of handlers that have records of each shard. */
     private final Map<Integer, Integer> handlers = new HashMap<>();
+
+    /** When each running call of the program began: a handler's by its lane, and the listener's by its lease. */
+    private final Map<Object, Long> busySince = new HashMap<>();
 
     private Lease notifying;
 
@@ -67,6 +74,23 @@ final class Shards {
         }
     }
 
+    /** Notes that a handler or the listener is about to be called. */
+    void beginCall(Object key) {
+        if (batchWaitNanos > 0) {
+            busySince.put(key, System.nanoTime());
+        }
+    }
+
+    void endCall(Object key) {
+        busySince.remove(key);
+    }
+
+    /** The batch wait for a heartbeat. It is 0 while the program is stuck, because the wait would hide that. */
+    long reportedWaitNanos(long now) {
+        boolean isStuck = busySince.values().stream().anyMatch(since -> now - since > BUSY_MAX.toNanos());
+        return isStuck ? 0 : batchWaitNanos;
+    }
+
     void open(Lease lease) {
         lease.isAnnounced = !hasListener;
         lease.isOpen = hasListener;
@@ -98,6 +122,7 @@ final class Shards {
         for (Lease lease : events) {
             if (blocked.add(lease.shard) && !(lease.isAnnounced && lease.hasUntaken())) {
                 notifying = lease;
+                beginCall(lease);
                 return Optional.of(new ShardEvent(kind(lease), lease.shard, lease.token));
             }
         }
@@ -105,6 +130,7 @@ final class Shards {
     }
 
     void endEvent() {
+        endCall(notifying);
         events.remove(notifying);
         notifying.isAnnounced = true;
         notifying.session.offer(notifying);

@@ -83,6 +83,31 @@ class SessionTest {
         assertEquals(List.of(7L, 8L), answer(session).getPausedLeasesList().stream().sorted().toList());
     }
 
+    private static long waitAfter(Shards shards, long seconds) {
+        return shards.reportedWaitNanos(System.nanoTime() + seconds * 1_000_000_000);
+    }
+
+    @Test
+    void theBatchWaitIsNotReportedWhileTheProgramIsStuck() {
+        Shards shards = new Shards(true);
+        shards.batchWaitNanos = 60;
+        Session session = new Session(lock, new Lanes(false), shards, () -> {});
+        session.receive(WorkResponse.newBuilder().setLeased(Leased.newBuilder().setLease(7)).build());
+
+        assertTrue(shards.beginEvent().isPresent());
+        assertEquals(60, waitAfter(shards, 5));
+        assertEquals(0, waitAfter(shards, 11));
+        shards.endEvent();
+        assertEquals(60, waitAfter(shards, 11));
+
+        shards.beginCall("stuck");
+        shards.beginCall("quick");
+        shards.endCall("quick");
+        assertEquals(0, waitAfter(shards, 11));
+        shards.endCall("stuck");
+        assertEquals(60, waitAfter(shards, 11));
+    }
+
     @Test
     void anAcknowledgementWaitsForAllEarlierRecords() throws InterruptedException {
         Lanes lanes = new Lanes(false);
