@@ -38,8 +38,9 @@ const FILES: &[&str] = &[
 ];
 /// Derives serde for settings, so that definition files and JSON output need no code for each field.
 const SERDE: &str = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
-/// The edits that route unary methods through `src/unary.rs`, for which tonic's generator has no option.
-const UNARY_EDITS: [(&str, &str); 2] = [
+/// The edits that route calls through `src/unary.rs` and `src/handover.rs`, for which tonic's generator has no option.
+const EDITS: [(&str, &str); 3] = [
+    ("server::Grpc::new(codec)", "server::Grpc::new(codec.of_call(req.extensions(), max_decoding_message_size))"),
     (
         "self.inner.unary(req, path, codec).await",
         "crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)",
@@ -61,13 +62,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .codec_path("crate::codec::ReservingCodec")
         .compile_fds(descriptors)?;
-    erase_unary_types(&out.join("thalweg.v1.rs"))?;
-    erase_unary_types(&out.join("thalweg.peer.v1.rs"))?;
+    edit(&out.join("thalweg.v1.rs"))?;
+    edit(&out.join("thalweg.peer.v1.rs"))?;
     Ok(())
 }
 
-/// If a later tonic generates other text, the code stays correct, and `unary` is reported as unused.
-fn erase_unary_types(generated: &Path) -> std::io::Result<()> {
+/// If a later tonic generates other text, the code stays correct, and what it no longer calls is reported as unused.
+fn edit(generated: &Path) -> std::io::Result<()> {
     let code = std::fs::read_to_string(generated)?;
-    std::fs::write(generated, UNARY_EDITS.iter().fold(code, |code, (from, to)| code.replace(from, to)))
+    std::fs::write(generated, EDITS.iter().fold(code, |code, (from, to)| code.replace(from, to)))
 }

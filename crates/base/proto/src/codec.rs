@@ -4,10 +4,16 @@
 
 use std::marker::PhantomData;
 
+use bytes::{Buf, Bytes};
 use prost::Message;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic_prost::ProstDecoder;
+use tonic::codegen::http::Extensions;
+
+use crate::handover::Handover;
+
+/// What tonic accepts unless a service sets a limit.
+const MESSAGE_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 
 /// A protobuf message, or its [stand-in](crate::unary::Outgoing) in a unary call.
 pub(crate) trait Encode: Send + Sync + 'static {
@@ -24,22 +30,33 @@ impl<M: Message + 'static> Encode for M {
 
 /// A protobuf message, or its [stand-in](crate::unary::Incoming) in a unary call.
 pub(crate) trait Decode: Sized + Send + 'static {
-    fn read(buffer: &mut DecodeBuf<'_>) -> Result<Option<Self>, Status>;
+    fn read(message: Bytes) -> Result<Self, Status>;
 }
 
 impl<M: Message + Default + 'static> Decode for M {
-    fn read(buffer: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
-        ProstDecoder::<M>::default().decode(buffer)
+    fn read(message: Bytes) -> Result<M, Status> {
+        M::decode(message).map_err(|error| Status::internal(error.to_string()))
     }
 }
 
 /// Encodes messages of `T`, and decodes those of `U`.
-pub(crate) struct ReservingCodec<T, U>(PhantomData<(T, U)>);
+pub(crate) struct ReservingCodec<T, U> {
+    handover: Option<Handover>,
+    messages: PhantomData<(T, U)>,
+}
+
+impl<T, U> ReservingCodec<T, U> {
+    /// The codec with which a server serves a request with these extensions.
+    pub(crate) fn of_call(self, extensions: &Extensions, message_bytes_max: Option<usize>) -> Self {
+        let attach = |handover: &Handover| handover.attach(message_bytes_max.unwrap_or(MESSAGE_BYTES_DEFAULT));
+        ReservingCodec { handover: extensions.get().map(attach), ..self }
+    }
+}
 
 // A derived implementation would require `T` and `U` to have defaults.
 impl<T, U> Default for ReservingCodec<T, U> {
     fn default() -> Self {
-        ReservingCodec(PhantomData)
+        ReservingCodec { handover: None, messages: PhantomData }
     }
 }
 
@@ -54,7 +71,7 @@ impl<T: Encode, U: Decode> Codec for ReservingCodec<T, U> {
     }
 
     fn decoder(&mut self) -> Self {
-        Self::default()
+        ReservingCodec { handover: self.handover.clone(), messages: PhantomData }
     }
 }
 
@@ -73,6 +90,7 @@ impl<T, U: Decode> Decoder for ReservingCodec<T, U> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        U::read(buffer)
+        let handed_over = self.handover.as_ref().and_then(Handover::take);
+        U::read(handed_over.unwrap_or_else(|| buffer.copy_to_bytes(buffer.remaining()))).map(Some)
     }
 }

@@ -285,13 +285,18 @@ fn reason_of_bare(code: Code) -> Reason {
     }
 }
 
+/// The longest text that is sent.
+const MESSAGE_BYTES_MAX: usize = 4 * 1024;
+
 impl From<WireError> for Status {
     fn from(error: WireError) -> Status {
         let applied = if error.perhaps_applied() { "unknown" } else { "no" };
+        // A text may quote the request, and a client drops a response whose headers are too large.
+        let message = &error.message[..error.message.floor_char_boundary(MESSAGE_BYTES_MAX)];
         let mut metadata = error.metadata;
         metadata.insert(META_APPLIED.to_owned(), applied.to_owned());
         let details = ErrorDetails::with_error_info(error.reason.as_str(), DOMAIN, metadata);
-        Status::with_error_details(error.reason.code(), error.message, details)
+        Status::with_error_details(error.reason.code(), message, details)
     }
 }
 

@@ -37,12 +37,12 @@ impl RequestShape {
         SCHEMA.methods.get(method).copied()
     }
 
-    /// The bytes that the lists and maps of a request need when it is decoded.
+    /// The bytes that the lists and maps of a request need when it is decoded. It stops counting above `bytes_max`.
     ///
     /// A malformed request is an error, because the decoder may have allocated any amount before it notices the fault.
-    pub fn expansion(self, request: &[u8]) -> Result<usize, WireError> {
+    pub fn expansion(self, request: &[u8], bytes_max: usize) -> Result<usize, WireError> {
         let malformed = || WireError::new(Reason::InvalidArgument, "the request is not a valid protobuf message");
-        SCHEMA.expansion(self.message, request, 0).ok_or_else(malformed)
+        SCHEMA.expansion(self.message, request, bytes_max, 0).ok_or_else(malformed)
     }
 }
 
@@ -92,12 +92,12 @@ impl Schema {
         Schema { messages: all.iter().map(|(_, message)| sizes.fields(message)).collect(), methods }
     }
 
-    fn expansion(&self, message: usize, mut rest: &[u8], depth: usize) -> Option<usize> {
+    fn expansion(&self, message: usize, mut rest: &[u8], bytes_max: usize, depth: usize) -> Option<usize> {
         if depth > DEPTH_MAX {
             return None;
         }
         let (fields, mut bytes) = (&self.messages[message], 0);
-        while !rest.is_empty() {
+        while !rest.is_empty() && bytes <= bytes_max {
             let (number, wire_type) = decode_key(&mut rest).ok()?;
             let Field { element_bytes, content } = fields.get(number as usize).copied().unwrap_or_default();
             if wire_type != WireType::LengthDelimited {
@@ -110,7 +110,9 @@ impl Schema {
             bytes += match content {
                 Content::Opaque => element_bytes,
                 Content::Number => element_bytes * length,
-                Content::Message(inner) => element_bytes + self.expansion(inner, value, depth + 1)?,
+                Content::Message(inner) => {
+                    element_bytes + self.expansion(inner, value, bytes_max - bytes, depth + 1)?
+                }
             };
         }
         Some(bytes)
@@ -177,7 +179,7 @@ mod tests {
     use crate::{encode, public_methods};
 
     fn of_put(request: &[u8]) -> Result<usize, WireError> {
-        RequestShape::of("/thalweg.v1.PlainRecordService/Put").unwrap().expansion(request)
+        RequestShape::of("/thalweg.v1.PlainRecordService/Put").unwrap().expansion(request, usize::MAX)
     }
 
     fn held_by(request: &PutRequest) -> usize {

@@ -16,6 +16,7 @@ pub mod errors;
 pub mod expansion;
 pub mod failure_log;
 pub mod grant;
+pub mod handover;
 pub mod heartbeat;
 pub mod origin;
 pub mod permit;

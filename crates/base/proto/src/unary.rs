@@ -9,9 +9,9 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use prost::Message;
-use tonic::codec::{DecodeBuf, EncodeBuf};
+use tonic::codec::EncodeBuf;
 use tonic::codegen::BoxFuture;
 use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
@@ -43,8 +43,8 @@ impl Incoming {
 }
 
 impl Decode for Incoming {
-    fn read(buffer: &mut DecodeBuf<'_>) -> Result<Option<Incoming>, Status> {
-        Ok(Some(Incoming(buffer.copy_to_bytes(buffer.remaining()))))
+    fn read(message: Bytes) -> Result<Incoming, Status> {
+        Ok(Incoming(message))
     }
 }
 

@@ -236,7 +236,8 @@ impl GrpcAccess {
         }
         // Rights may depend on the message, so its memory is counted first.
         let tenant = self.assign_tenant(&request, key.as_deref());
-        let (request, message) = grpc_requests::admit(request, tenant.as_deref());
+        let content = methods::content(request.uri().path());
+        let (request, message) = grpc_requests::admit(request, tenant.as_deref(), content);
         Ok((self.check_rights(key, request).await?, Admitted { tenant, _message: message }))
     }
 

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use thalweg_memory::{Reservation, Share};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::expansion::RequestShape;
+use thalweg_proto::handover::Handover;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
@@ -32,10 +33,12 @@ const MIB: usize = 1024 * 1024;
 /// The largest message that any service accepts, and the largest that may be sent compressed.
 const MESSAGE_BYTES_MAX: usize = 32 * MIB;
 const DECOMPRESSED_BYTES_MAX: usize = 16 * MIB;
-/// What the lists of a message may take on the smallest node. A large node allows half of its share for requests.
-const LISTS_BYTES_MIN: usize = 32 * MIB;
+/// What decoding a message may take on the smallest node. A large node allows half of its share for requests.
+const DECODED_BYTES_MIN: usize = 32 * MIB;
 /// A message that expands by less never waits. This covers the 2,000 records of a library's usual request.
 const SMALL_BYTES: usize = 512 * 1024;
+/// The memory that was measured for each byte of a request with settings.
+const SETTINGS_COPIES: usize = 32;
 /// How long a call may hold memory before it has to yield to another tenant.
 const GRACE: Duration = Duration::from_secs(3);
 
@@ -49,8 +52,17 @@ struct Held {
     _watch: Option<AbortOnDropHandle<()>>,
 }
 
+/// What the messages of a method contain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// Records or other bulk data, which share the memory of their message.
+    Data,
+    /// Names and settings, which access control, the service and their errors copy and escape.
+    Settings,
+}
+
 /// Makes the messages of a call plain, and counts them for `tenant`. Calls of nodes have no tenant.
-pub(crate) fn admit(mut request: Request, tenant: Option<&str>) -> (Request, MessageMemory) {
+pub(crate) fn admit(mut request: Request, tenant: Option<&str>, content: Content) -> (Request, MessageMemory) {
     let is_gzip = request.headers().get(ENCODING_HEADER).is_some_and(|encoding| encoding == "gzip");
     if is_gzip {
         request.headers_mut().remove(ENCODING_HEADER);
@@ -62,12 +74,17 @@ pub(crate) fn admit(mut request: Request, tenant: Option<&str>) -> (Request, Mes
         return (request, memory);
     }
     let shape = RequestShape::of(request.uri().path());
+    let handover = Handover::default();
+    if shape.is_some_and(|shape| shape.is_streaming) {
+        request.extensions_mut().insert(handover.clone());
+    }
     let (parts, body) = request.into_parts();
     let frames = Frames { body: body.into_data_stream(), unread: Bytes::new() };
-    let messages = Messages { frames, is_gzip, shape, payer, memory: memory.clone(), is_first: true };
-    let body = Body::from_stream(stream::try_unfold(messages, |mut messages| async move {
+    let messages = Messages { frames, is_gzip, shape, content, payer, memory: memory.clone(), is_first: true };
+    let messages = stream::try_unfold(messages, |mut messages| async move {
         messages.next().await.map(|message| message.map(|message| (message, messages)))
-    }));
+    });
+    let body = Body::from_stream(messages.map_ok(move |message| handover.pass(message)));
     (Request::from_parts(parts, body), memory)
 }
 
@@ -109,6 +126,7 @@ struct Messages {
     is_gzip: bool,
     /// `None` for the standard services for health and reflection, whose requests have no lists.
     shape: Option<RequestShape>,
+    content: Content,
     payer: Option<Payer>,
     memory: MessageMemory,
     is_first: bool,
@@ -141,7 +159,7 @@ impl Messages {
         let Some((payer, mut held)) = paying else { return Ok(Some(message)) };
         // The service refuses a message with any other flag.
         if let Some(shape) = self.shape.filter(|_| message[0] == 0) {
-            bytes += lists_bytes(shape, &message[PREFIX_BYTES..], &payer.share)?;
+            bytes += decoded_bytes(shape, self.content, &message[PREFIX_BYTES..], &payer.share)?;
         }
         payer.grow(&mut held, bytes).await;
         *self.memory.0.lock() = Some(payer.watched(held));
@@ -149,15 +167,18 @@ impl Messages {
     }
 }
 
-fn lists_bytes(shape: RequestShape, message: &[u8], share: &Share) -> Result<usize, axum::Error> {
-    let bytes = shape.expansion(message).map_err(|error| axum::Error::new(Status::from(error)))?;
-    if bytes <= LISTS_BYTES_MIN || bytes <= share.limit_bytes() / 2 {
-        return Ok(bytes);
+fn decoded_bytes(shape: RequestShape, content: Content, message: &[u8], share: &Share) -> Result<usize, axum::Error> {
+    let bytes_max = DECODED_BYTES_MIN.max(share.limit_bytes() / 2);
+    let (copies, copied_bytes) = if content == Content::Settings { (SETTINGS_COPIES, message.len()) } else { (1, 0) };
+    let lists_bytes = shape.expansion(message, bytes_max).map_err(|error| axum::Error::new(Status::from(error)))?;
+    match copies * (copied_bytes + lists_bytes) {
+        bytes if bytes <= bytes_max => Ok(bytes),
+        _ => Err(invalid(format!(
+            "the request has so many records, elements or characters that it would need more than {} MiB of memory: \
+             send smaller requests",
+            bytes_max / MIB
+        ))),
     }
-    Err(invalid(format!(
-        "the request has so many records or other elements that it would need {} MiB of memory: send smaller requests",
-        bytes / MIB
-    )))
 }
 
 /// Cuts a body into its messages.
@@ -245,7 +266,8 @@ mod tests {
         fn call(&self, method: &str, wire: &[u8], piece_bytes: usize) -> (Body, MessageMemory) {
             let pieces = Vec::from_iter(wire.chunks(piece_bytes).map(|piece| Ok::<_, Status>(piece.to_vec())));
             let request = Request::post(method).header(ENCODING_HEADER, "gzip").extension(self.connection.clone());
-            let (request, memory) = admit(request.body(Body::from_stream(stream::iter(pieces))).unwrap(), Some("a"));
+            let (request, memory) =
+                admit(request.body(Body::from_stream(stream::iter(pieces))).unwrap(), Some("a"), Content::Data);
             (request.into_body(), memory)
         }
 

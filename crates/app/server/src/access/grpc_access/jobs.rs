@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_access::cut_for_log;
 use thalweg_catalog::JobKind;
 use thalweg_controller::ClusterImage;
 use thalweg_node_handles::CATALOG_DELAY_MAX;
@@ -26,6 +27,9 @@ pub(super) async fn wait_for_stream_of(
     let _ = tokio::time::timeout(CATALOG_DELAY_MAX, arrived).await;
     let stream = stream_of(&image.borrow(), (kind, name));
     stream.ok_or_else(|| {
-        WireError::new(Reason::JobNotFound, format!("there is no {} `{}`; create it first", kind.noun(), visible(name)))
+        WireError::new(
+            Reason::JobNotFound,
+            format!("there is no {} `{}`; create it first", kind.noun(), visible(cut_for_log(name))),
+        )
     })
 }

@@ -18,6 +18,7 @@ use self::by_message::{
     refused_records, retention_change, settings_change, sizes, tag_change,
 };
 use super::required::RequiredPermission;
+use crate::ports::grpc_requests::Content;
 
 /// What a method does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -484,6 +485,14 @@ pub(super) fn is_refused_by_outsiders(path: &str) -> bool {
 /// Whether only keys that may administer the cluster can call the method.
 pub(super) fn administers(path: &str) -> bool {
     matches!(required_permission(path, &[]), Ok(Some(required)) if required.actions.contains(&ADMINISTRATION))
+}
+
+/// A message by which a call is judged has only names and settings.
+pub(super) fn content(path: &str) -> Content {
+    match find(path).map(|method| &method.rule) {
+        Some(Rule::Message(_)) => Content::Settings,
+        _ => Content::Data,
+    }
 }
 
 /// Whether all calls of this method need the same permission, whatever their messages.
