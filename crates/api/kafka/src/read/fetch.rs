@@ -18,14 +18,17 @@ mod rack;
 mod rounds;
 mod shard;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use thalweg_access::READ_RECORDS;
 use thalweg_client::internal::{PartitionChain, PartitionRoute};
 use thalweg_types::{NodeId, Partition};
 use tokio::time::{Instant, timeout};
@@ -104,6 +107,7 @@ impl Session {
             has_errors: plans.iter().any(|plan| matches!(plan, Err(_) | Ok(Plan::Redirected(_)))),
         };
         self.held.answer = Some(self.fetcher.fetch(&source, &self.shares.fetches, &mut wanted, limits).await);
+        self.withhold_revoked(&plans, &mut wanted);
         self.pause = quotas.settle(&self.meter, &mut wanted, &mut self.fetcher.bookmarks);
         self.compress(software, &plans, &mut wanted).await;
         let sent_bytes = wanted.iter().map(|one| one.records().len()).sum();
@@ -127,6 +131,21 @@ impl Session {
                 .with_topic(topic.topic)
         });
         FetchResponse::default().with_responses(topics.collect()).with_throttle_time_ms(self.throttle_time_ms())
+    }
+
+    /// Removes the records that the caller has lost the right to during the wait. Its next request is then refused.
+    fn withhold_revoked(&mut self, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
+        let is_logged_in = self.check_login(Some(ApiKey::Fetch)).is_ok();
+        let mut allowed = BTreeMap::new();
+        for plan in plans {
+            let Ok(Plan::Read(Topic { stream, .. }, at)) = plan else { continue };
+            let one = &mut wanted[*at];
+            let is_allowed = || is_logged_in && self.denial(READ_RECORDS, Some(&stream.name)).is_none();
+            if !one.records().is_empty() && !*allowed.entry(stream.id).or_insert_with(is_allowed) {
+                one.truncate(0);
+                self.fetcher.bookmarks.note(&one.cursor);
+            }
+        }
     }
 
     /// The preferred read replica. Clients accept only a replica that Metadata lists, which is one of the open shard.
