@@ -67,7 +67,7 @@ pub(crate) struct Observation {
     /// The longest time for which a worker has not acknowledged a record.
     pub(crate) oldest_unacked_ms: u64,
     pub(crate) worker_waits: WorkerWaits,
-    /// Whether the workers of a queue have held a job for too long, and have finished none in that time.
+    /// Whether a worker of a queue has held a job for too long.
     pub(crate) has_stuck_job: bool,
     pub(crate) full_shards: u32,
     /// If dead letters wait, the command that lists them.
@@ -230,9 +230,11 @@ fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
     if !shards.is_empty() && seen.worker_waits.paused_lag_ms.max(seen.overdue_beyond_batch_ms()) > LATE_AFTER_MS {
         return Some(format!(
             "a worker has paused {}, and the group's oldest record has waited for {}: the worker's program has to \
-             resume it",
+             resume it{}",
             listed(shards.iter().map(|shard| ShardId(*shard).to_string()))?,
-            about(seen.millis_behind)
+            about(seen.millis_behind),
+            // Lists show only this state.
+            if seen.is_late() { ". A worker is also stuck or slow in a shard that is not paused" } else { "" }
         ));
     }
     let command = match seen.kind {
@@ -342,7 +344,7 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
     seen.is_late().then(|| match seen.kind {
         ReaderKind::Schedule => format!("its next window has been due for {behind}"),
         _ if seen.has_stuck_job => format!(
-            "its workers are not finishing their jobs, and the oldest has waited for {behind}: check the handlers, or \
+            "a worker is not finishing a job, and the oldest job has waited for {behind}: check the handlers, or \
              allow longer jobs with `thalweg queue change {} --time-limit`",
             seen.name
         ),

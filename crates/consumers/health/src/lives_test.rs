@@ -60,7 +60,7 @@ fn lives() -> Vec<(&'static str, Reader, &'static [ReaderState])> {
         ("queue, idle", queue(waiting(0), |_| {}), &[]),
         ("queue, delayed", queue(waiting(LONG), |queue| queue.delay_ms = LONG), &[]),
         ("queue, postponed", queue(retried_later, |_| {}), &[]),
-        ("queue, one long job among others", queue(held(LONG, SECOND), |_| {}), &[]),
+        ("queue, one stuck job among others", queue(held(LONG, SECOND), |_| {}), &[Late]),
         ("queue, long jobs", queue(held(LONG, LONG), |queue| queue.time_limit_ms = 60 * MINUTE), &[]),
         ("queue, paused", job("queue", waiting(LONG), true, 0), &[Paused]),
         ("queue, stuck", queue(held(LONG, LONG), |_| {}), &[Late]),

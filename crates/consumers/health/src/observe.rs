@@ -249,10 +249,10 @@ fn of_queue(
     }
     // Workers keep a job hidden while its handler hangs, so nothing waits if they have received all records.
     let job_ms_max = queue.as_ref().map_or(0, |queue| queue.time_limit_ms.max(queue.visibility_ms)).max(JOB_MS_MAX);
-    let quiet_ms = now.0.saturating_sub(facts.oldest_held_ms.max(failed_at.max(done_at).0));
-    if facts.oldest_held_ms > 0 && quiet_ms > job_ms_max + LATE_AFTER_MS {
+    let held_for_ms = now.0.saturating_sub(facts.oldest_held_ms);
+    if facts.oldest_held_ms > 0 && held_for_ms > job_ms_max + LATE_AFTER_MS {
         seen.has_stuck_job = true;
-        seen.millis_behind = seen.millis_behind.max(now.0.saturating_sub(facts.oldest_held_ms));
+        seen.millis_behind = seen.millis_behind.max(held_for_ms);
     }
     seen.gathers_ms = queue.map_or(0, |queue| queue.delay_ms);
     seen.full_shards = facts.full_shards;
