@@ -93,11 +93,13 @@ pub(crate) fn doubt(head: &[u8], is_whole: bool, saved_as: SavedAs) -> Option<&'
     }
 }
 
-/// Whether the text starts with an array or object that spans lines, and is valid as far as it is known.
+/// Whether the text starts with an array or object that spans lines. It must be valid as far as it is known, unless its
+/// bracket has a line of its own: a damaged document must be reported, not cut into lines.
 fn starts_with_long_value(text: &[u8], is_whole: bool) -> bool {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     matches!(text.first(), Some(b'[' | b'{'))
         && match values.next() {
+            Some(Err(_)) if first_line(text).trim_ascii().len() == 1 => true,
             Some(Err(error)) => error.is_eof() && !is_whole && text.contains(&b'\n'),
             _ => text[..values.byte_offset()].contains(&b'\n'),
         }
