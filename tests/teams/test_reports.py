@@ -41,7 +41,8 @@ def test_a_lone_client_that_keeps_a_pool_full_is_only_a_warning(node):
             while not done.is_set():
                 consumer.fetch(team.stream, 50 << 20)
                 length = consumer.length()
-                time.sleep(0.2)
+                # Together, the readers wait for more than a second.
+                time.sleep(0.7)
                 assert len(consumer.answers.read(length)) == length
 
     with ThreadPoolExecutor(8) as threads:
