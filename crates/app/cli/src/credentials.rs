@@ -6,7 +6,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use thalweg_client::{Credentials, Secret};
-use thalweg_input::{access_key, text};
+use thalweg_input::access_key;
 use thalweg_sealing::{OPERATOR_FILE, open_secret};
 use thalweg_types::trim_invisible;
 
@@ -39,7 +39,7 @@ pub(crate) fn find(given: &Context, endpoints: &[String]) -> Result<Option<Crede
     if let Some((source, path)) = file {
         let refused = |why: &dyn std::fmt::Display| Failure::usage(format!("{source}: {}: {why}", path.display()));
         let bytes = std::fs::read(&path).map_err(|error| refused(&error))?;
-        let text = text::decode(&bytes).map_err(|error| refused(&error))?;
+        let text = access_key::decode(&bytes).map_err(|error| refused(&error))?;
         let (id, secret) = access_key::parse(&text).ok_or_else(|| refused(&access_key::FORM))?;
         let secret = open_secret(secret, sealing_keys.as_deref()).map_err(|error| refused(&error))?;
         return Ok(Some(Credentials::new(id, Secret::new(secret))));

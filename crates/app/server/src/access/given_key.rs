@@ -32,7 +32,7 @@ pub(crate) struct GivenKey {
 
 fn read_file(path: &Path) -> Result<KeyFile, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    let text = thalweg_input::text::decode(&bytes).map_err(|error| error.to_string())?;
+    let text = access_key::decode(&bytes).map_err(|error| error.to_string())?;
     let (id, secret) = access_key::parse(&text).ok_or_else(|| access_key::FORM.to_owned())?;
     Ok(KeyFile { id, secret: Secret::new(secret) })
 }

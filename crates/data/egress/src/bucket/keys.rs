@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
-use thalweg_input::{access_key, text};
+use thalweg_input::access_key;
 use thalweg_types::visible;
 use tokio::sync::watch;
 
@@ -94,7 +94,7 @@ impl CredentialsFile {
         if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
             return Err(format!("the file has more than {FILE_BYTES_MAX} bytes"));
         }
-        let text = text::decode(&bytes).map_err(|error| error.to_string())?;
+        let text = access_key::decode(&bytes).map_err(|error| error.to_string())?;
         if is_other_format(&text) {
             return Err(SECTION_FORM.to_owned());
         }

@@ -13,7 +13,7 @@ use thalweg_cli::s3::{s3_access, variable};
 use thalweg_import::{
     AwsApi, ImportError, KeySource, Origin, Profile, Progress, S3Access, Service, Source, service_url,
 };
-use thalweg_input::{access_key, text};
+use thalweg_input::access_key;
 
 use crate::exit::Failure;
 use crate::names::StreamArg;
@@ -116,7 +116,7 @@ impl Section {
     fn read(path_variable: &str, file: &str, name: String) -> Section {
         let usual = || env::home_dir().unwrap_or_default().join(".aws").join(file);
         let path = variable(path_variable).map_or_else(usual, PathBuf::from);
-        let text = std::fs::read(&path).ok().and_then(|bytes| text::decode(&bytes).ok()).unwrap_or_default();
+        let text = std::fs::read(&path).ok().and_then(|bytes| access_key::decode(&bytes).ok()).unwrap_or_default();
         Section { path, text, name }
     }
 
