@@ -66,4 +66,4 @@ def main(cases: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:] or ["4:6", "4:60", "40:6"])
+    main(sys.argv[1:] or ["4:6", "4:60", "40:6", "160:3"])
