@@ -72,7 +72,7 @@ impl Worker {
         handle: impl Fn(GroupRecord) -> F,
     ) -> Result<(), RunError<E>> {
         if let Some(problem) = retries.problem(&self.stream) {
-            self.inbox.note_stopped(&problem);
+            self.inbox.note_stopped(problem);
             self.leave().await;
             return Err(RunError::Work(WorkError::Refused(WireError::new(Reason::InvalidArgument, problem))));
         }
