@@ -7,7 +7,8 @@
 //! A call may outlast its fetch. The fetch then answers without that shard, and a later fetch collects the result.
 //! A consumer that names its [`rack`] reads the replicas in that zone. [`compression`] is the last step.
 //!
-//! Holds: a fetch that waits for records holds no memory for them. A slow shard neither delays the others nor starves.
+//! Holds: a fetch that waits for more records holds memory only while no other read needs it. A slow shard neither
+//! delays the others nor starves.
 
 mod bookmarks;
 mod call;
@@ -100,6 +101,7 @@ impl Session {
         let source: Source = Arc::new(move |question| shard::ask(reader.clone(), question).boxed());
         let max_bytes = (request.max_bytes.max(1) as usize).min(ANSWER_BYTES_MAX);
         let limits = Limits {
+            min_bytes: request.min_bytes.max(0) as usize,
             max_bytes,
             quota_bytes: quotas.page_bytes(&self.meter, max_bytes),
             wait,

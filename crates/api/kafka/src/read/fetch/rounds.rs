@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_memory::Reservation;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::WAIT_MAX;
 use super::bookmarks::{BOOKMARKS_MAX, Bookmark, Bookmarks, Cursor, Key};
@@ -52,11 +52,15 @@ pub(super) struct Wanted {
     /// When this fetch last started to read it, and whether that read is still running.
     read_at: Option<Instant>,
     is_reading: bool,
+    /// Whether a read has failed after earlier ones had returned records. The next fetch reports the failure.
+    has_failed: bool,
 }
 
 /// The limits of one fetch.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
+    /// The fetch waits for so many bytes of records until its deadline.
+    pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     /// What the quotas allow for one answer.
     pub(super) quota_bytes: usize,
@@ -82,11 +86,27 @@ struct Rounds<'f> {
 
 impl Wanted {
     pub(super) fn new(cursor: Cursor) -> Wanted {
-        Wanted { cursor, read_from: cursor, outcome: Ok(Bytes::new()), read_at: None, is_reading: false }
+        Wanted {
+            cursor,
+            read_from: cursor,
+            outcome: Ok(Bytes::new()),
+            read_at: None,
+            is_reading: false,
+            has_failed: false,
+        }
     }
 
     fn has_news(&self) -> bool {
         !self.outcome.as_ref().is_ok_and(Bytes::is_empty)
+    }
+
+    fn next_read(&self) -> Cursor {
+        Cursor { max_bytes: self.cursor.max_bytes.saturating_sub(self.records().len() as u32).max(1), ..self.cursor }
+    }
+
+    /// Whether more records cannot be added to its outcome.
+    fn is_complete(&self) -> bool {
+        self.has_failed || self.outcome.is_err() || self.records().len() >= self.cursor.max_bytes as usize
     }
 
     /// When its running read counts as slow; `None` if it already does, or has no such read.
@@ -125,14 +145,24 @@ impl Wanted {
     }
 
     fn take(&mut self, outcome: Result<Served>, is_slow: bool, fetch: u64) {
+        let has_records = !self.records().is_empty();
         match outcome {
             Ok(Served { records, records_end, next }) => {
+                let has_compressed = next.has_compressed || has_records && self.cursor.from.has_compressed;
                 if let Some(offset) = records_end {
-                    self.read_from = self.cursor;
+                    self.read_from = if has_records { self.read_from } else { self.cursor };
                     self.cursor.offset = offset;
                 }
-                self.cursor.from = next;
-                self.outcome = Ok(records);
+                self.cursor.from = Bookmark { has_compressed, ..next };
+                if !has_records {
+                    self.outcome = Ok(records);
+                } else if !records.is_empty() {
+                    self.outcome = Ok([self.records(), &records].concat().into());
+                }
+            }
+            Err(_) if has_records => {
+                self.cursor.from.is_at_end = false;
+                self.has_failed = true;
             }
             Err(failure) => {
                 self.cursor.from.is_at_end = false;
@@ -195,11 +225,11 @@ impl Rounds<'_> {
         loop {
             self.collect();
             let now = Instant::now();
-            let has_news = self.limits.has_errors || self.wanted.iter().any(|one| one.has_news());
-            if has_news {
+            let is_ready = self.is_ready();
+            if is_ready {
                 due = due.min(now + GATHER);
             }
-            let is_waiting = !has_news && now < self.limits.deadline;
+            let is_waiting = !is_ready && now < self.limits.deadline;
             if self.is_full || now >= due {
                 break;
             }
@@ -210,7 +240,13 @@ impl Rounds<'_> {
                 (None, true) => self.limits.deadline,
                 (None, false) => break,
             };
-            let _ = timeout_at(until, self.fetcher.finished.notified()).await;
+            if is_waiting && self.bytes > 0 && self.wanted.iter().all(|one| one.cursor.from.is_at_end) {
+                // Records that trickle in are read together. The pause also bounds how long others wait for the memory.
+                sleep_until(until.min(now + GATHER)).await;
+            } else {
+                let until = if is_waiting && self.bytes > 0 { until.min(now + GATHER) } else { until };
+                let _ = timeout_at(until, self.fetcher.finished.notified()).await;
+            }
         }
         // Other answers may have taken the memory since this fetch began.
         let sendable = self.memory.sendable_bytes();
@@ -227,6 +263,12 @@ impl Rounds<'_> {
         self.memory.send(self.answer_memory, bytes)
     }
 
+    /// Whether the fetch has a reason to answer before its deadline.
+    fn is_ready(&self) -> bool {
+        let has_enough = self.bytes > 0 && (self.bytes >= self.limits.min_bytes || self.memory.answers.waiting() > 0);
+        self.limits.has_errors || has_enough || self.wanted.iter().any(|one| one.is_complete())
+    }
+
     fn collect(&mut self) {
         for one in &mut self.wanted {
             let key = one.cursor.key;
@@ -238,8 +280,8 @@ impl Rounds<'_> {
                 Collected::TooLarge => self.is_full = true,
                 Collected::Done { outcome, is_slow } => {
                     self.fetcher.calls.remove(&key);
+                    self.bytes += outcome.as_ref().map_or(0, |served| served.records.len());
                     one.take(outcome, is_slow, self.fetcher.fetches);
-                    self.bytes += one.outcome.as_ref().map_or(0, Bytes::len);
                 }
             }
         }
@@ -256,7 +298,7 @@ impl Rounds<'_> {
             let places = shards.entry(shard_of(one)).or_default();
             // A wait is replaced together with the other partitions of its shard, so that they keep sharing one call.
             let is_free = self.fetcher.calls.get(&one.cursor.key).is_none_or(|(_, call)| call.is_wait);
-            if is_free && !one.has_news() && (is_waiting || one.read_at.is_none()) {
+            if is_free && (is_waiting || !one.has_news() && one.read_at.is_none()) {
                 places.push(place);
             }
         }
@@ -264,7 +306,7 @@ impl Rounds<'_> {
         let mut shards = Vec::from_iter(shards);
         shards.sort_by_key(|(_, places)| places.first().copied());
         for (shard, places) in shards {
-            let cursors = Vec::from_iter(places.iter().map(|place| self.wanted[*place].cursor));
+            let cursors = Vec::from_iter(places.iter().map(|place| self.wanted[*place].next_read()));
             if cursors.iter().all(|cursor| self.fetcher.calls.contains_key(&cursor.key) && cursor.from.is_at_end) {
                 continue;
             }

@@ -23,6 +23,7 @@ struct Consumer {
     share: Share,
     memory: FetchMemory,
     source: Source,
+    min_bytes: usize,
     max_bytes: usize,
     offsets: Vec<u64>,
     /// The end of every partition, and the number of calls so far.
@@ -58,7 +59,17 @@ impl Consumer {
         });
         let memory = FetchMemory::new(&share);
         let offsets = vec![0; latencies.len()];
-        Consumer { fetcher: Fetcher::default(), share, memory, source, max_bytes: 8 * MIB, offsets, end, calls }
+        Consumer {
+            fetcher: Fetcher::default(),
+            share,
+            memory,
+            source,
+            min_bytes: 1,
+            max_bytes: 8 * MIB,
+            offsets,
+            end,
+            calls,
+        }
     }
 
     /// Returns how long the fetch took.
@@ -74,6 +85,7 @@ impl Consumer {
             Wanted::new(Cursor { key, offset: *offset, from, max_bytes: MIB as u32 })
         }));
         let limits = Limits {
+            min_bytes: self.min_bytes,
             max_bytes: self.max_bytes,
             quota_bytes: usize::MAX,
             wait,
@@ -83,8 +95,8 @@ impl Consumer {
         let memory = self.fetcher.fetch(&self.source, &self.memory, &mut wanted, limits).await;
         assert!(memory.records.bytes() <= 2 * self.max_bytes && self.share.used_bytes() <= self.share.limit_bytes());
         for (one, offset) in wanted.iter().zip(&mut self.offsets) {
-            if let Some(first) = one.outcome.as_ref().unwrap().first() {
-                assert_eq!(*first, *offset as u8, "the record of another offset was returned");
+            for record in one.outcome.as_ref().unwrap().chunks(RECORD_BYTES) {
+                assert_eq!(record[0], *offset as u8, "the record of another offset was returned");
                 *offset += 1;
             }
         }
@@ -101,6 +113,31 @@ impl Consumer {
         }
         longest
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_waits_for_its_minimum_size_until_its_deadline() {
+    let mut consumer = Consumer { min_bytes: 5 * RECORD_BYTES, ..Consumer::of(&[FAST]) };
+    consumer.end.store(3, Ordering::Relaxed);
+    assert!((WAIT..WAIT + 5 * FAST).contains(&consumer.fetch(WAIT).await));
+    assert_eq!(consumer.offsets, [3]);
+    consumer.end.store(100, Ordering::Relaxed);
+    assert!(consumer.fetch(WAIT).await < GATHER);
+    assert_eq!(consumer.offsets, [8]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_below_its_minimum_size_ends_when_its_memory_is_needed() {
+    let mut consumer = Consumer { min_bytes: MIB, ..Consumer::of(&[FAST]) };
+    consumer.end.store(1, Ordering::Relaxed);
+    let share = consumer.share.clone();
+    tokio::spawn(async move {
+        sleep(10 * FAST).await;
+        let _held = share.reserve(share.limit_bytes() / 2).await;
+        share.reserve(share.limit_bytes()).await
+    });
+    assert!(consumer.fetch(WAIT).await < 3 * GATHER);
+    assert_eq!(consumer.offsets, [1]);
 }
 
 #[tokio::test(start_paused = true)]
