@@ -32,8 +32,13 @@ impl Session {
         let mut results = Vec::new();
         let mut opening = Vec::new();
         let mut dry_run = request.validate_only.then(QuotaUse::new);
+        let mut counts = BTreeMap::new();
+        request.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_insert(0) += 1);
         for topic in request.topics {
+            // As in Kafka, a repeated name has one result.
+            let Some(count) = counts.remove(&topic.name) else { continue };
             let outcome = match results.len() < TOPICS_PER_REQUEST_MAX {
+                true if count > 1 => Err(Code::InvalidRequest.because("the request lists this topic more than once")),
                 true => self.create_topic(&topic, dry_run.as_mut()).await,
                 false => Err(Code::PolicyViolation.because(format!(
                     "a request can create at most {TOPICS_PER_REQUEST_MAX} topics: send the rest in another request"
