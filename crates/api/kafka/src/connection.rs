@@ -369,7 +369,7 @@ impl Session {
 
     /// The error code of an outcome, as clients accept it for the current request. A failure is counted and logged.
     pub(crate) fn code<T>(&self, outcome: &Result<T>) -> i16 {
-        let Err(Failure { code, text }) = outcome else { return 0 };
+        let Err(Failure { code, text, .. }) = outcome else { return 0 };
         let code = self.api.map_or(*code, |api| code.in_response_to(api.key));
         self.report(code, text);
         code as i16

@@ -84,13 +84,15 @@ pub(crate) struct Failure {
     pub(crate) code: Code,
     /// The cause and the remedy. Empty for a step of the protocol, which is not logged.
     pub(crate) text: String,
+    /// The positions of the invalid records in a batch, if the others are valid.
+    pub(crate) records: Vec<i32>,
 }
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 impl Code {
     pub(crate) fn because(self, text: impl Into<String>) -> Failure {
-        Failure { code: self, text: text.into() }
+        Failure { code: self, text: text.into(), records: Vec::new() }
     }
 }
 

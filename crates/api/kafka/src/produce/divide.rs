@@ -20,6 +20,9 @@ use crate::wire::batch::Batch;
 /// About how many more bytes a record takes here than in Kafka's batch.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 48;
 
+/// Most invalid records that the responses of a round name.
+pub(super) const NAMED_RECORDS_MAX: usize = 1_000;
+
 /// What decides where the records of a batch go.
 pub(super) struct Division<'d> {
     pub(super) stream: &'d Stream,
@@ -72,7 +75,7 @@ impl Division<'_> {
         batch.each(unpacked, |record, headers| {
             let (partition_key, key) = match record.key {
                 Some(key) => partition_key(key, &mut digest),
-                None if needs_keys => return Err(self.key_is_missing()),
+                None if needs_keys => return Err(self.key_is_missing(batch, unpacked)),
                 None => (&*without_key, OriginalKey::Null),
             };
             let marks = Marks {
@@ -91,11 +94,22 @@ impl Division<'_> {
         })
     }
 
-    fn key_is_missing(&self) -> Failure {
-        Code::InvalidRecord.because(format!(
+    /// Names the records without a key. The list is never larger than the batch, which may be highly compressed.
+    fn key_is_missing(&self, batch: &Batch, unpacked: &[u8]) -> Failure {
+        let named_max = NAMED_RECORDS_MAX.min(batch.sent_bytes() / size_of::<i32>());
+        let mut records = Vec::new();
+        let mut index = 0;
+        // A malformed record ends the list, and the batch is refused either way.
+        let _ = batch.each(unpacked, |record, _| {
+            records.extend((record.key.is_none() && records.len() < named_max).then_some(index));
+            index += 1;
+            Ok(())
+        });
+        let failure = Code::InvalidRecord.because(format!(
             "topic `{}` is compacted, so every record needs a key: set a key, or write to a topic that is not compacted",
             self.stream.name
-        ))
+        ));
+        Failure { records, ..failure }
     }
 
     /// In a topic, records without a key share one, so that handlers keep the order of the partition. Elsewhere each batch has

@@ -14,12 +14,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use thalweg_catalog::{Catalog, FeatureLevel, Stream};
 use tokio::time::Instant;
 
 use super::ahead::Ahead;
+use super::divide::NAMED_RECORDS_MAX;
 use super::merge::{self, Group};
 use super::quota::Bill;
 use super::route::Route;
@@ -135,9 +138,15 @@ impl Session {
             let groups = futures::stream::iter(wave).map(|group| self.write_group(group, deadline));
             outcomes.extend(groups.buffer_unordered(CALLS_MAX).concat().await);
         }
+        let mut nameable = NAMED_RECORDS_MAX;
         for (slot, outcome) in outcomes {
             let topic = &mut round.responses[slot.request].responses[slot.topic];
-            self.fill(&mut topic.partition_responses[slot.partition], outcome);
+            let answer = &mut topic.partition_responses[slot.partition];
+            let invalid = outcome.as_ref().err().into_iter().flat_map(|failure| &failure.records).take(nameable);
+            answer.record_errors =
+                invalid.map(|index| BatchIndexAndErrorMessage::default().with_batch_index(*index)).collect();
+            nameable -= answer.record_errors.len();
+            self.fill(answer, outcome);
         }
         self.settle_round(&mut round);
         round.responses.iter_mut().for_each(|response| response.throttle_time_ms = self.throttle_time_ms());
