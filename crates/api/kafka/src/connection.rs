@@ -5,6 +5,7 @@
 //! answered. A client that stalls in the middle of a frame holds the memory for it for at most [`FRAME_TIMEOUT`] after that.
 
 mod cost;
+mod detour;
 mod frames;
 mod pipeline;
 mod redirect;
@@ -39,6 +40,7 @@ use crate::wire::{Api, Request, text};
 use crate::{Kafka, Listener};
 use cost::Cost;
 pub(crate) use cost::cpu_turns;
+use detour::Detour;
 use frames::{FRAME_TIMEOUT, Frame, Frames};
 use pipeline::Pipeline;
 pub(crate) use slots::Connections;
@@ -86,6 +88,7 @@ pub(crate) struct Session {
     hidden_cost: AtomicUsize,
     /// See [`Session::take_refresh`].
     refreshes: u64,
+    detour: Detour,
     /// Whether the connection ends after the requests in flight are answered.
     pub(crate) is_closing: bool,
 }
@@ -133,6 +136,7 @@ impl Kafka {
             meter: self.parts.access.meter(None),
             producers: Producers::new(self.draw()),
             refreshes: self.refreshes(),
+            detour: Detour::default(),
             is_closing: false,
             front: self,
             peer,

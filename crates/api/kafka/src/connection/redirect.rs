@@ -7,9 +7,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, ProduceRequest};
+use thalweg_catalog::Catalog;
+use thalweg_types::Partition;
+use tokio::time::Instant;
 
-use super::Session;
+use super::detour::Leaders;
+use super::{Session, stream_name};
 use crate::Kafka;
 use crate::failure::{Code, Result};
 
@@ -41,6 +45,30 @@ impl Session {
                 Err(Code::NotLeader.because("another broker has stopped responding: refresh the metadata, and retry"))
             }
         }
+    }
+
+    /// Fails if the producer keeps sending partitions here whose leader has moved to another node.
+    pub(crate) fn check_detour(&mut self, catalog: &Catalog, requests: &[ProduceRequest]) -> Result<()> {
+        let front = &self.front;
+        let sample = || {
+            let cluster = (front.parts.cluster)();
+            let nodes = cluster.nodes();
+            let mut leaders = Leaders::default();
+            for topic in requests.iter().flat_map(|request| &request.topic_data) {
+                let Some(stream) = stream_name(&topic.name).ok().and_then(|name| catalog.stream(&name)) else {
+                    continue;
+                };
+                let partitions = topic.partition_data.iter().flat_map(|data| Partition::try_from(data.index));
+                let shards = partitions.filter_map(|partition| stream.shards_of_partition(partition).next());
+                for leader in shards.filter_map(|shard| cluster.leader(shard.group)) {
+                    let is_listed = cluster.is_up(leader) && nodes.iter().any(|node| node.id == leader);
+                    leaders.some_here |= leader == front.parts.id;
+                    leaders.some_elsewhere |= leader != front.parts.id && is_listed;
+                }
+            }
+            leaders
+        };
+        if self.detour.has_lasted(Instant::now(), sample) { Err(Code::NotLeader.into()) } else { Ok(()) }
     }
 
     /// A consumer that reads only from its preferred replica sends no fetch here that could be refused. Closing its idle

@@ -97,7 +97,10 @@ impl Session {
         };
         // Only an idempotent producer is sure to retry, and to keep its order when it changes brokers.
         let is_idempotent = !round.acks.contains(&0) && requests.iter().flat_map(batches).all(Batch::has_producer);
-        let refresh = if is_idempotent { self.take_refresh() } else { Ok(()) };
+        let refresh = match is_idempotent {
+            true => self.take_refresh().and_then(|()| self.check_detour(&catalog, &requests)),
+            false => Ok(()),
+        };
         self.is_closing |= refresh.is_err();
         for request in requests {
             self.add_request(&mut round, &catalog, request, &refresh);
