@@ -44,7 +44,8 @@ impl Definitions {
         if saved.as_ref().is_some_and(|saved| Arc::ptr_eq(&saved.stream, stream) && saved.kms_keys == kms_keys) {
             return None;
         }
-        let definition = StreamDefinition { kms_keys, ..StreamDefinition::of_tiered(stream)? };
+        let origin = catalog.saved_origin_of(stream);
+        let definition = StreamDefinition { kms_keys, origin, ..StreamDefinition::of_tiered(stream)? };
         let encoded = EncodedDefinition::new(definition, tiering.claim.epoch, catalog.revision());
         match saved.filter(|saved| saved.sha256 == encoded.file.sha256) {
             Some(saved) => saved.stream = stream.clone(),

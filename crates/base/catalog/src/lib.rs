@@ -145,6 +145,7 @@ pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};
 pub use streams::desired::{Continuation, ReplicaSpec, desired_changes, desired_replicas};
 pub use streams::lineage::ShardFilter;
+pub use streams::origin::TopicOrigin;
 pub use streams::partition_layouts::ShardLayout;
 pub use streams::shard::{Shard, ShardState};
 pub use streams::shards::Shards;

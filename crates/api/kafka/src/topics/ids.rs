@@ -1,7 +1,8 @@
-//! Topic IDs, which newer request versions use instead of names. An ID consists of a hash of the cluster's ID and the
-//! stream's ID, so nothing is stored.
+//! Topic IDs, which newer request versions use instead of names. An ID is derived from the topic's origin: a hash of the
+//! ID of the cluster that first created the topic, and the stream's ID there.
 //!
-//! Holds: an ID never refers to a later topic of the same name, and reveals no name that the caller may not know.
+//! Holds: an ID refers to a later topic of the same name only if that was restored from it, and reveals no name that
+//! the caller may not know.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ use crate::wire::text;
 const FETCH_BY_ID_SINCE: i16 = 13;
 
 pub(crate) fn topic_id(catalog: &Catalog, stream: &Stream) -> Uuid {
-    let cluster = catalog.cluster().map_or(0, |cluster| first_bits(cluster.id.as_bytes()));
-    Uuid::from_u64_pair(cluster as u64, stream.id.0)
+    let (cluster, stream) = catalog.origin_of(stream);
+    Uuid::from_u64_pair(first_bits(cluster.as_bytes()) as u64, stream.0)
 }
 
 pub(crate) fn topic_name(stream: &Stream) -> TopicName {
@@ -30,7 +31,8 @@ pub(crate) fn topic_name(stream: &Stream) -> TopicName {
 }
 
 pub(crate) fn stream_with_id(catalog: &Catalog, id: Uuid) -> Result<&Arc<Stream>> {
-    let stream = catalog.stream_by_id(StreamId(id.as_u64_pair().1)).filter(|stream| topic_id(catalog, stream) == id);
+    let stream =
+        catalog.streams_created_as(StreamId(id.as_u64_pair().1)).find(|stream| topic_id(catalog, stream) == id);
     stream.ok_or_else(|| {
         Code::UnknownTopicId.because(format!("no topic has the ID {id}: if it was recreated, restart the client"))
     })

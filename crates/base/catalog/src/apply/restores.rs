@@ -74,6 +74,7 @@ impl Catalog {
             shards.iter_mut().for_each(|shard| shard.offsets.saved_ends.clear());
             stream.shards.edit(|by_id| by_id.extend(shards.into_iter().map(|shard| (shard.id, Arc::new(shard)))));
         }
+        stream.origin = self.inherited_origin(definition);
         // The generations of the jobs are revisions that no other change has.
         self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
         self.next_group = GroupId(self.next_group.0 + new_shards as u64);

@@ -90,6 +90,7 @@ impl Catalog {
             groups: Default::default(),
             scalings: Vec::new(),
             loading: None,
+            origin: None,
         }
     }
 

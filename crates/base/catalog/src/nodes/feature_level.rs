@@ -116,6 +116,12 @@ impl FeatureLevel {
     /// An operator can pause repairs.
     pub const PAUSED_REPAIRS: FeatureLevel = FeatureLevel(7);
 
+    /// A restored topic keeps its topic ID, so nodes offer the Kafka requests that use IDs, and the consumer protocol.
+    pub const TOPIC_IDS: FeatureLevel = FeatureLevel(7);
+
+    /// A committed Kafka offset has a leader epoch.
+    pub const COMMIT_EPOCHS: FeatureLevel = FeatureLevel(7);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(7);
 

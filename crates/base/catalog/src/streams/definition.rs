@@ -18,7 +18,7 @@ use crate::encryption::stream_keys::RETIRED_KEYS_MAX;
 use crate::{
     Catalog, ConsumerGroup, Durability, FanOutConsumer, KmsKey, LostObject, NewStream, RetentionGrace, RetiredKey,
     Rules, Shard, ShardOffsets, ShardState, Shards, Stream, StreamEncryption, StreamSettings, StreamStatus,
-    StreamTiering,
+    StreamTiering, TopicOrigin,
 };
 
 /// A stream without the places where it runs.
@@ -65,6 +65,9 @@ pub struct StreamDefinition {
     /// Where those of its keys are that AWS KMS holds. A restore only reports them, because adding one is the operator's right.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kms_keys: BTreeMap<KeyName, KmsKey>,
+    /// Where it was first created. A restore under the same name keeps Kafka's topic ID with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TopicOrigin>,
 }
 
 /// A shard without the nodes that hold it.
@@ -118,6 +121,7 @@ impl StreamDefinition {
             lost_objects: stream.tiering.lost.clone(),
             retention_grace: stream.tiering.grace,
             kms_keys: BTreeMap::new(),
+            origin: stream.origin.clone(),
             encryption: StreamEncryption { is_changing: false, ..stream.encryption.clone() },
         }
     }
@@ -256,6 +260,7 @@ impl StreamDefinition {
             groups: Default::default(),
             scalings: Vec::new(),
             loading: None,
+            origin: None,
         }
     }
 }

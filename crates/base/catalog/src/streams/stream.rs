@@ -14,7 +14,7 @@ use thalweg_types::{HashKey, PartitionLayout, ShardId, StreamId, StreamName, Uni
 
 use crate::{
     ConsumerGroup, ConsumerRef, FanOutConsumer, ReshardId, Shard, ShardClosing, Shards, StreamEncryption, StreamMode,
-    StreamSettings, StreamTiering,
+    StreamSettings, StreamTiering, TopicOrigin,
 };
 
 /// After skipped ids, the next shard has a multiple of this as its id. No stream gets as many shards.
@@ -82,6 +82,9 @@ pub struct Stream {
     /// Set while the records of a backup are written into its shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loading: Option<Loading>,
+    /// Where a restored stream was first created. See [`crate::Catalog::origin_of`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TopicOrigin>,
 }
 
 /// What is known of a stream whose records are being restored.

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, Command, FeatureLevel, GroupStart, NewStream, Refusal, Rules, Step,
-    StreamDefinition, StreamSettings, create, reshard,
+    StreamDefinition, StreamSettings, TopicOrigin, create, reshard,
 };
 use thalweg_types::{Partition, Partitions, ShardId};
 
@@ -46,6 +46,32 @@ fn children_open_only_with_the_ends_of_their_parents() {
         [vec![4, 2, 0], vec![9, 6, 3, 0], vec![8, 4, 0]]
     );
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), *catalog);
+}
+
+#[test]
+fn a_restored_topic_keeps_its_origin_only_under_its_name_and_once_all_nodes_know_origins() {
+    let upgraded = |mut catalog: Catalog| {
+        catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::TOPIC_IDS }).unwrap();
+        catalog
+    };
+    let original = cluster_with_topic(2, 1);
+    assert_eq!(original.saved_origin_of(stream(&original)), None);
+    let original = upgraded(original);
+    let origin = original.saved_origin_of(stream(&original)).unwrap();
+    let origin = TopicOrigin { cluster: "elsewhere".to_owned(), ..origin };
+    let definition = StreamDefinition { origin: Some(origin.clone()), ..StreamDefinition::of(stream(&original)) };
+    let found = |mut catalog: Catalog, restored_as: &str| {
+        let definition = Box::new(StreamDefinition { name: name(restored_as), ..definition.clone() });
+        // The restored topic cannot keep its stream id.
+        create_stream(&mut catalog, NewStream::named(name("other"), 1), START);
+        ask(&mut catalog, CatalogOperation::RestoreStream { definition, source: "b".to_owned() }, START).unwrap();
+        assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
+        let mut candidates = catalog.streams_created_as(origin.stream);
+        candidates.find(|it| catalog.origin_of(it) == ("elsewhere", origin.stream)).map(|it| it.name.clone())
+    };
+    assert_eq!(found(upgraded(cluster(&["a", "b", "c"])), "s"), Some(name("s")));
+    assert_eq!(found(upgraded(cluster(&["a", "b", "c"])), "copy"), None);
+    assert_eq!(found(cluster(&["a", "b", "c"]), "s"), None);
 }
 
 #[test]

@@ -73,7 +73,11 @@ impl BackupApi {
             );
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
-        let definition = StreamDefinition { kms_keys: catalog.kms_keys_of(stream), ..StreamDefinition::of(stream) };
+        let definition = StreamDefinition {
+            kms_keys: catalog.kms_keys_of(stream),
+            origin: catalog.saved_origin_of(stream),
+            ..StreamDefinition::of(stream)
+        };
         let is_earlier_program = FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP;
         if definition.needs_level_5_reader() && is_earlier_program {
             let text = format!(
