@@ -70,7 +70,9 @@ impl LedShard {
         // Each call has its own timeout, because a shard can have any number of ancestors.
         let found = find_commits(&calls, &self.stream, group, self.log.spec().shard).await?.into_iter();
         let commits = found
-            .map(|(partition, OffsetCommit { offset, metadata, .. })| (partition, Commit { offset, metadata }))
+            .map(|(partition, OffsetCommit { offset, metadata, leader_epoch, .. })| {
+                (partition, Commit { offset, metadata, leader_epoch })
+            })
             .collect();
         in_time(self.replica.adopt_commits(group, commits)).await
     }

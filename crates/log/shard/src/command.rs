@@ -526,6 +526,12 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
             if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "checkpoints with metadata") }
         }
         CursorChange::Remove { group: _, generation: _ } => CURSORS,
+        CursorChange::Commit { reader: _, partition: _, commit } if commit.leader_epoch.is_some() => {
+            (FeatureLevel::COMMIT_EPOCHS, "leader epochs of commits")
+        }
+        CursorChange::Commits { reader: _, commits } if commits.iter().any(|(_, it)| it.leader_epoch.is_some()) => {
+            (FeatureLevel::COMMIT_EPOCHS, "leader epochs of commits")
+        }
         CursorChange::Commit { reader, partition: _, commit: _ } if reader.group.len() > NAME_BYTES_MAX => {
             (FeatureLevel::OWNERSHIP, "long group names")
         }

@@ -45,6 +45,8 @@ pub struct Commit {
     pub offset: u64,
     /// Text of the application.
     pub metadata: String,
+    /// The leader epoch that the client has named. It is only returned.
+    pub leader_epoch: Option<u32>,
 }
 
 impl Commit {

@@ -73,6 +73,7 @@ fn answered_topic(topic: OffsetFetchResponseTopic) -> OffsetFetchResponseTopics 
         OffsetFetchResponsePartitions::default()
             .with_partition_index(partition.partition_index)
             .with_committed_offset(partition.committed_offset)
+            .with_committed_leader_epoch(partition.committed_leader_epoch)
             .with_metadata(partition.metadata)
             .with_error_code(partition.error_code)
     });

@@ -130,16 +130,23 @@ impl Session {
                 whole = Err(failure.clone());
             }
             let (code, mut found) = (self.code(&found), found.unwrap_or_default());
+            let is_named = partitions.is_some();
             let partitions = partitions.unwrap_or_else(|| {
                 let kept = found.iter().filter(|(_, commit)| commit.offset.cast_signed() != NO_OFFSET);
                 kept.map(|(partition, _)| *partition).collect()
             });
+            if partitions.is_empty() && !is_named {
+                continue;
+            }
             let partitions = partitions.into_iter().map(|partition| {
-                let (offset, metadata) =
-                    found.remove(&partition).map_or((NO_OFFSET, String::new()), |it| (it.offset as i64, it.metadata));
+                let none = || OffsetCommit { offset: NO_OFFSET.cast_unsigned(), ..OffsetCommit::default() };
+                let OffsetCommit { offset, metadata, leader_epoch, .. } = found.remove(&partition).unwrap_or_else(none);
                 let answer =
                     OffsetFetchResponsePartition::default().with_partition_index(partition).with_error_code(code);
-                answer.with_committed_offset(offset).with_metadata(Some(text(metadata)))
+                answer
+                    .with_committed_offset(offset.cast_signed())
+                    .with_committed_leader_epoch(leader_epoch.map_or(-1, u32::cast_signed))
+                    .with_metadata(Some(text(metadata)))
             });
             topics.push(OffsetFetchResponseTopic::default().with_partitions(partitions.collect()).with_name(topic));
         }
@@ -179,7 +186,10 @@ fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Resul
         let offset = commit.committed_offset.cast_unsigned();
         let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
         match metadata.len() {
-            0..=COMMIT_TEXT_BYTES_MAX => Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned() }),
+            0..=COMMIT_TEXT_BYTES_MAX => {
+                let leader_epoch = u32::try_from(commit.committed_leader_epoch).ok();
+                Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned(), leader_epoch })
+            }
             _ => Err(Code::MetadataTooLarge
                 .because(format!("the offset commit metadata exceeds the maximum of {COMMIT_TEXT_BYTES_MAX} bytes"))),
         }
@@ -304,7 +314,7 @@ impl<'s> Commits<'s> {
             Some(shard) => Some(shard.inherited_offset(self.topic.partitions, partition)),
             None => None,
         };
-        Ok(offset.map(|offset| OffsetCommit { partition: partition.into(), offset, metadata: String::new() }))
+        Ok(offset.map(|offset| OffsetCommit { partition: partition.into(), offset, ..OffsetCommit::default() }))
     }
 
     pub(super) async fn write(mut self, commits: Vec<OffsetCommit>) -> Result<()> {
@@ -327,7 +337,7 @@ impl<'s> Commits<'s> {
                     false => closed.entry(shard.id).or_default().push(OffsetCommit {
                         partition: commit.partition,
                         offset,
-                        metadata: String::new(),
+                        ..OffsetCommit::default()
                     }),
                 }
             }

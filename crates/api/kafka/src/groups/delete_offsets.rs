@@ -76,7 +76,7 @@ impl Session {
         let tombstones = partitions.into_iter().map(|partition| OffsetCommit {
             partition: partition.into(),
             offset: NO_OFFSET.cast_unsigned(),
-            metadata: String::new(),
+            ..OffsetCommit::default()
         });
         self.audited(&stream, commits.write(tombstones.collect())).await
     }

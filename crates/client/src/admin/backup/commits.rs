@@ -38,6 +38,7 @@ impl GroupCommits {
             partition,
             offset,
             metadata: texts.remove(&partition).unwrap_or_default(),
+            leader_epoch: None,
         });
         v1::GroupCommits { group: Some(v1::GroupRef { group, generation }), commits: commits.collect() }
     }

@@ -7,6 +7,7 @@
 //! drop:    130   u8 │ group │ generation u64                                                  (feature level 4)
 //! commit:  131   u8 │ group │ generation u64 │ partition u16 │ offset u64 │ length u16 │ text     (feature level 4)
 //! commits: 132   u8 │ group │ generation u64 │ count u16: [partition, offset, text as above] …      (feature level 5)
+//! If the highest bit of a commit's length is set, a leader epoch u32 follows its text       (feature level 7)
 //! error? = 0 u8, or 1 u8 │ at, ms u64 │ length u16 │ bytes
 //! group, owner = length u8, bytes;  done = index u64 │ record u32 │ arrived, s u64
 //! note = number u64 │ length u16 │ bytes
@@ -32,6 +33,7 @@ const COUNTED: u8 = 129;
 const COUNTS_DROPPED: u8 = 130;
 const COMMITTED: u8 = 131;
 const COMMITTED_PACKED: u8 = 132;
+const HAS_LEADER_EPOCH: u16 = 1 << 15;
 const DONE_BYTES: usize = 20;
 
 /// The fewest bytes of a change.
@@ -106,8 +108,11 @@ fn put_packed<'c>(
 fn put_position(to: &mut BytesMut, partition: Partition, commit: &Commit) {
     to.put_u16_le(partition);
     to.put_u64_le(commit.offset);
-    to.put_u16_le(commit.metadata.len() as u16);
+    to.put_u16_le(commit.metadata.len() as u16 | commit.leader_epoch.map_or(0, |_| HAS_LEADER_EPOCH));
     to.put_slice(commit.metadata.as_bytes());
+    if let Some(epoch) = commit.leader_epoch {
+        to.put_u32_le(epoch);
+    }
 }
 
 fn put_counts(to: &mut BytesMut, reader: &ReaderKey, counts: &ReaderCounts) {
@@ -198,9 +203,11 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
 
 fn get_position(from: &mut &[u8]) -> Option<(Partition, Commit)> {
     let partition = from.try_get_u16_le().ok()?;
-    // A commit has the layout of a note.
-    let Note { number: offset, text, .. } = get_note(from)?;
-    Some((partition, Commit { offset, metadata: String::from_utf8(text.into()).ok()? }))
+    let offset = from.try_get_u64_le().ok()?;
+    let length = from.try_get_u16_le().ok()?;
+    let metadata = str::from_utf8(from.split_off(..usize::from(length & !HAS_LEADER_EPOCH))?).ok()?.to_owned();
+    let leader_epoch = if length & HAS_LEADER_EPOCH != 0 { Some(from.try_get_u32_le().ok()?) } else { None };
+    Some((partition, Commit { offset, metadata, leader_epoch }))
 }
 
 fn get_counts(from: &mut &[u8]) -> Option<ReaderCounts> {

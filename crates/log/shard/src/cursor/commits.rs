@@ -120,9 +120,12 @@ impl CommitsSize {
 /// The changes that write these commits, in the shortest form that all nodes understand.
 pub(crate) fn commit_changes(
     reader: &ReaderKey,
-    commits: BTreeMap<Partition, Commit>,
+    mut commits: BTreeMap<Partition, Commit>,
     level: FeatureLevel,
 ) -> Vec<CursorChange> {
+    if level < FeatureLevel::COMMIT_EPOCHS {
+        commits.values_mut().for_each(|commit| commit.leader_epoch = None);
+    }
     if level < FeatureLevel::OWNERSHIP {
         let change = |(partition, commit)| CursorChange::Commit { reader: reader.clone(), partition, commit };
         return commits.into_iter().map(change).collect();
@@ -160,7 +163,7 @@ mod tests {
     use crate::state::ReplicatedState;
 
     fn commits(partitions: Partition, metadata_bytes: usize) -> BTreeMap<Partition, Commit> {
-        let commit = Commit { offset: 1 << 52, metadata: "m".repeat(metadata_bytes) };
+        let commit = Commit { offset: 1 << 52, metadata: "m".repeat(metadata_bytes), leader_epoch: Some(3) };
         (0..partitions).map(|partition| (partition, commit.clone())).collect()
     }
 
@@ -222,6 +225,17 @@ mod tests {
         };
         assert_eq!(saved(FeatureLevel::MANAGED_JOBS), [131, 131]);
         assert_eq!(saved(FeatureLevel::OWNERSHIP), [132]);
+    }
+
+    #[test]
+    fn a_leader_epoch_is_kept_once_all_nodes_can_read_it() {
+        let kept = |level| {
+            let mut state = ReplicatedState::default();
+            write(&mut state, "billing".to_owned(), commits(1, 2), level);
+            let state = ReplicatedState::decode(&state.encode()).unwrap();
+            state.cursors().commits.values().next().unwrap().get(0).unwrap().leader_epoch
+        };
+        assert_eq!([FeatureLevel::CREATORS, FeatureLevel::COMMIT_EPOCHS].map(kept), [None, Some(3)]);
     }
 
     proptest! {

@@ -26,7 +26,12 @@ pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
         let tallies = records.map(|records| Tally::new(records.into(), UnixMillis(7)));
         ReaderCounts::from_parts(tallies, error.map(|text| ReaderError::new(&text, UnixMillis(8))))
     });
-    let commit = || (0u16..3, (any::<u64>(), "[aé]{0,3}").prop_map(|(offset, metadata)| Commit { offset, metadata }));
+    let commit = || {
+        (
+            0u16..3,
+            (any::<u64>(), "[aé]{0,3}").prop_map(|(offset, metadata)| Commit { offset, metadata, leader_epoch: None }),
+        )
+    };
     prop_oneof![
         1 => (reader(), commit()).prop_map(|(reader, (partition, commit))| CursorChange::Commit { reader, partition, commit }),
         1 => (reader(), vec(commit(), 0..3)).prop_map(|(reader, commits)| CursorChange::Commits { reader, commits }),

@@ -195,14 +195,14 @@ pub(super) fn parse_commits(
     is_own: impl Fn(&Partition) -> bool,
 ) -> Result<BTreeMap<Partition, Commit>, WireError> {
     let mut parsed = BTreeMap::new();
-    for OffsetCommit { partition, offset, metadata } in commits {
+    for OffsetCommit { partition, offset, metadata, leader_epoch } in commits {
         let Some(partition) =
             partition_of(partition).filter(|it| is_own(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX)
         else {
             let text = "a committed offset belongs to another shard, or its metadata is too long";
             return Err(WireError::new(Reason::InvalidArgument, text));
         };
-        parsed.insert(partition, Commit { offset, metadata });
+        parsed.insert(partition, Commit { offset, metadata, leader_epoch });
     }
     Ok(parsed)
 }
@@ -212,6 +212,7 @@ pub(super) fn to_commits(commits: &Commits) -> Vec<OffsetCommit> {
         partition: (*partition).into(),
         offset: commit.offset,
         metadata: commit.metadata.clone(),
+        leader_epoch: commit.leader_epoch,
     };
     commits.iter().map(message).collect()
 }

@@ -65,7 +65,7 @@ impl TopicView<'_> {
         if lacks_commit {
             for (partition, offset) in self.inherited_commits(reader).await.unwrap_or_default() {
                 if commits.get(partition).is_none() {
-                    commits.insert(partition, Commit { offset, metadata: String::new() });
+                    commits.insert(partition, Commit { offset, metadata: String::new(), leader_epoch: None });
                 }
             }
         }

@@ -448,7 +448,7 @@ async fn a_native_group_loses_what_is_compacted_and_a_kafka_group_only_what_expi
         shard: Some(to_shard_ref(stream.id, ShardId(1))),
         group: Some(GroupRef { group: "kafka".into(), generation: stream.groups["kafka"].generation }),
         commits: (0..3)
-            .map(|partition| OffsetCommit { partition, offset: INHERITED, metadata: String::new() })
+            .map(|partition| OffsetCommit { partition, offset: INHERITED, ..OffsetCommit::default() })
             .collect(),
     };
     client.commit_offsets(request).await.unwrap();

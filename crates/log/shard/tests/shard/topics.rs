@@ -364,7 +364,12 @@ async fn many_groups_commit_a_thousand_partitions_with_metadata_and_keep_them_th
     // The last offset is Kafka's -2.
     let commits = |nth: u64| {
         let offset = |partition| if partition == 999 { u64::MAX - 1 } else { nth };
-        let commit = |partition| OffsetCommit { partition, offset: offset(partition), metadata: format!("{nth:036}") };
+        let commit = |partition| OffsetCommit {
+            partition,
+            offset: offset(partition),
+            metadata: format!("{nth:036}"),
+            leader_epoch: None,
+        };
         Vec::from_iter((0..1_000).map(commit))
     };
     let mut before = client(&cluster, 1).await;
