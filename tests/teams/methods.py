@@ -175,12 +175,35 @@ def has_version(versions, version):
     return bool(bounds) and bounds[0] <= version <= bounds[-1]
 
 
+def declared(name, kind, since=0, **more):
+    return {"name": name, "type": kind, "versions": f"{since}+", **more}
+
+
+# The key and the fields of the requests for which kafka-python has no schema.
+OWN_SCHEMAS = {
+    "ConsumerGroupHeartbeat": (
+        68,
+        [
+            *(declared(name, "string") for name in ("groupId", "MemberId")),
+            declared("MemberEpoch", "int32"),
+            *(declared(name, "string") for name in ("InstanceId", "RackId")),
+            declared("RebalanceTimeoutMs", "int32"),
+            declared("topicName", "[]string"),
+            declared("SubscribedTopicRegex", "string", since=1),
+            declared("ServerAssignor", "string"),
+            declared("Owned", "[]Topic", fields=[declared("TopicId", "uuid"), declared("Partitions", "[]int32")]),
+        ],
+    ),
+    "ConsumerGroupDescribe": (69, [declared("groupId", "[]string"), declared("IncludeAuthorizedOperations", "bool")]),
+}
+
+
 class KafkaMethod:
     """One version of a request."""
 
     NUMBERS = (("bool", "?"), ("int8", "b"), ("int16", "h"), ("int32", "i"), ("int64", "q"))
     # Nodes refuse this request without decoding it, and kafka-python has no schema of it.
-    UNSUPPORTED, UNSUPPORTED_API = "ConsumerGroupHeartbeat", 68
+    UNSUPPORTED, UNSUPPORTED_API = "ShareGroupHeartbeat", 76
 
     def __init__(self, name, version):
         schema = self.schema(name)
@@ -192,6 +215,9 @@ class KafkaMethod:
 
     @staticmethod
     def schema(name):
+        if name in OWN_SCHEMAS:
+            key, fields = OWN_SCHEMAS[name]
+            return {"apiKey": key, "flexibleVersions": "0+", "fields": fields}
         folder = distribution("kafka-python").locate_file("kafka/protocol/schemas/resources")
         text = (folder / f"{name}Request.json").read_text()
         return json.loads(re.sub(r"(?m)^\s*//.*", "", text))

@@ -18,7 +18,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest};
+use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::protocol::StrBytes;
 use thalweg_access::{Meter, Peer, TenantConnection, cut_for_log, tenant_name};
 use thalweg_catalog::{Catalog, Stream};
@@ -36,7 +36,7 @@ use crate::produce::Producers;
 use crate::read::{AnswerMemory, Fetcher, Software};
 use crate::tenant::{Shares, unless_stalled};
 use crate::wire::parts::Parts;
-use crate::wire::{Api, Request, text};
+use crate::wire::{Api, Kind, Request, text};
 use crate::{Kafka, Listener};
 use cost::Cost;
 pub(crate) use cost::cpu_turns;
@@ -86,6 +86,8 @@ pub(crate) struct Session {
     positions: Reservation,
     /// See [`Session::note_hidden_cost`].
     hidden_cost: AtomicUsize,
+    /// Whether the current request runs apart from the worker threads.
+    is_apart: bool,
     /// See [`Session::take_refresh`].
     refreshes: u64,
     detour: Detour,
@@ -149,6 +151,7 @@ impl Kafka {
             pause: None,
             held: Held::default(),
             hidden_cost: AtomicUsize::new(0),
+            is_apart: false,
         };
         let outcome = tokio::select! {
             biased;
@@ -318,52 +321,48 @@ impl Session {
                 request.answer(&message, version)
             }};
         }
-        let answer = match request.api.key {
-            ApiKey::Produce => unreachable!("Produce requests are answered in rounds"),
-            ApiKey::Fetch => answer!(self.fetch_by_name_or_id(request.decode()?).await?),
-            ApiKey::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
-            ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
-            ApiKey::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
-            ApiKey::OffsetFetch => {
+        let answer = match request.api.kind {
+            Kind::Produce => unreachable!("Produce requests are answered in rounds"),
+            Kind::Fetch => answer!(self.fetch_by_name_or_id(request.decode()?).await?),
+            Kind::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
+            Kind::Metadata => answer!(self.metadata(request.decode()?).await),
+            Kind::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
+            Kind::OffsetFetch => {
                 answer!(self.fetch_offsets_of_groups(request.decode()?).await?)
             }
-            ApiKey::FindCoordinator => answer!(self.find_coordinators(request.decode()?)),
-            ApiKey::JoinGroup => answer!(self.join_group(request.take()?).await),
-            ApiKey::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
-            ApiKey::LeaveGroup => answer!(self.leave_group(request.decode()?)),
-            ApiKey::SyncGroup => answer!(self.sync_group(request.take()?).await),
-            ApiKey::DescribeGroups => answer!(self.describe_groups(request.decode()?)),
-            ApiKey::ListGroups => answer!(self.list_groups(&request.decode()?)),
-            ApiKey::DeleteGroups => answer!(self.delete_groups(request.decode()?).await),
-            ApiKey::SaslHandshake => answer!(self.handshake(&request.decode()?)),
-            ApiKey::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await?),
-            ApiKey::CreateTopics => answer!(self.create_topics(request.decode()?).await),
-            ApiKey::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
-            ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?).await),
-            ApiKey::AlterConfigs => answer!(self.alter_configs(request.decode()?).await),
-            ApiKey::IncrementalAlterConfigs => answer!(self.alter_configs_incrementally(request.decode()?).await),
-            ApiKey::DescribeAcls => answer!(self.describe_acls(&request.decode()?)),
-            ApiKey::DeleteRecords => answer!(self.delete_records(request.decode()?).await),
-            ApiKey::OffsetDelete => answer!(self.delete_offsets(request.decode()?).await),
-            ApiKey::ConsumerGroupHeartbeat => answer!(self.refuse_consumer_protocol()),
-            ApiKey::DescribeConfigs => {
+            Kind::FindCoordinator => answer!(self.find_coordinators(request.decode()?)),
+            Kind::JoinGroup => answer!(self.join_group(request.take()?).await),
+            Kind::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
+            Kind::LeaveGroup => answer!(self.leave_group(request.decode()?)),
+            Kind::SyncGroup => answer!(self.sync_group(request.take()?).await),
+            Kind::DescribeGroups => answer!(self.describe_groups(request.decode()?)),
+            Kind::ListGroups => answer!(self.list_groups(&request.decode()?)),
+            Kind::DeleteGroups => answer!(self.delete_groups(request.decode()?).await),
+            Kind::SaslHandshake => answer!(self.handshake(&request.decode()?)),
+            Kind::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await?),
+            Kind::CreateTopics => answer!(self.create_topics(request.decode()?).await),
+            Kind::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
+            Kind::CreatePartitions => answer!(self.create_partitions(request.decode()?).await),
+            Kind::AlterConfigs => answer!(self.alter_configs(request.decode()?).await),
+            Kind::IncrementalAlterConfigs => answer!(self.alter_configs_incrementally(request.decode()?).await),
+            Kind::DescribeAcls => answer!(self.describe_acls(&request.decode()?)),
+            Kind::DeleteRecords => answer!(self.delete_records(request.decode()?).await),
+            Kind::OffsetDelete => answer!(self.delete_offsets(request.decode()?).await),
+            Kind::ConsumerGroupHeartbeat => answer!(self.consumer_heartbeat(request.decode()?).await),
+            Kind::ConsumerGroupDescribe => answer!(self.describe_consumer_groups(request.decode()?)),
+            Kind::ShareGroupHeartbeat => answer!(self.refuse_share_group()),
+            Kind::DescribeLogDirs => answer!(self.describe_log_dirs(request.decode()?).await),
+            Kind::DescribeConfigs => {
                 answer!(self.describe_configs(request.decode::<DescribeConfigsRequest>()?.distinct()?).await)
             }
-            ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
-            _ => {
+            Kind::InitProducerId => answer!(self.init_producer(&request.decode()?)),
+            Kind::ApiVersions => {
                 self.fetcher.software = Software::named(&request.client_software().unwrap_or_default());
-                crate::metadata::api_versions(&request)
+                self.api_versions(&request).await
             }
         };
         self.front.calls.note(request.api.name, None);
         answer
-    }
-
-    /// A Kafka broker on which that protocol is switched off gives the same code, so clients treat it as final.
-    fn refuse_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
-        let why = "Thalweg does not support `group.protocol=consumer`: set `group.protocol=classic`";
-        let (code, why) = self.code_and_text::<()>(&Err(Code::UnsupportedVersion.because(why)));
-        ConsumerGroupHeartbeatResponse::default().with_error_code(code).with_error_message(why)
     }
 
     /// The name of the request that is being carried out; empty between requests.

@@ -76,6 +76,11 @@ codes! {
     GroupSubscribed = 86 "GROUP_SUBSCRIBED_TO_TOPIC",
     InvalidRecord = 87 "INVALID_RECORD",
     UnknownTopicId = 100 "UNKNOWN_TOPIC_ID",
+    FencedEpoch = 110 "FENCED_MEMBER_EPOCH",
+    UnreleasedInstance = 111 "UNRELEASED_INSTANCE_ID",
+    UnsupportedAssignor = 112 "UNSUPPORTED_ASSIGNOR",
+    StaleEpoch = 113 "STALE_MEMBER_EPOCH",
+    InvalidPattern = 128 "INVALID_REGULAR_EXPRESSION",
 }
 
 /// Why a request, or a part of it, was not carried out.

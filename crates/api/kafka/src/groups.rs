@@ -1,11 +1,12 @@
-//! Groups in Kafka's classic protocol.
+//! Groups in Kafka's classic protocol, and in its consumer protocol.
 //!
 //! ```text
-//!   members ──► the leader of the controller, which keeps them in memory ([`group`], [`membership`])
+//!   members ──► the leader of the controller, which keeps them in memory ([`group`], [`consumers`])
 //!   commits ──► through it to the shards of each partition ([`commits`])
 //! ```
-//! One of the members assigns the partitions; the coordinator only passes that on. With its first commit in a stream, a group
-//! becomes a consumer group of that stream, which commands, health and backups know.
+//! In the classic protocol, one of the members assigns the partitions, and the coordinator only passes that on. In the
+//! consumer protocol, the coordinator assigns them. With its first commit in a stream, a group becomes a consumer group of
+//! that stream, which commands, health and backups know.
 //!
 //! The members of a *worker group*, such as those of Kafka Connect, read no topic and only elect a leader. Such a group exists
 //! only in memory.
@@ -16,9 +17,11 @@
 mod admin;
 mod batched;
 mod commits;
+mod consumers;
 mod delete_offsets;
 mod expiry;
 mod group;
+mod heartbeats;
 mod membership;
 mod refused;
 mod revocation;
@@ -89,6 +92,7 @@ impl Kafka {
     /// Any member can delay a rebalance, so all are listed. Only a group whose members could read the stream, but have all
     /// moved on to other topics, has none here.
     pub fn members(&self, stream: &StreamName, group: &str) -> Option<Vec<KafkaMember>> {
+        let catalog = self.parts.node.catalog.borrow().clone();
         let members = self.with_group(group, |group, _| {
             let reads_others = |member: &group::Member| !member.topics.is_empty() && !member.topics.contains(stream);
             let could_read = |member: &group::Member| {
@@ -98,7 +102,8 @@ impl Kafka {
                 return Ok(Vec::new());
             }
             let member = |(id, member): (&String, &group::Member)| {
-                let assigned = assigned_partitions(&member.assignment).into_iter().flatten();
+                let assignment = admin::assignment_of(&catalog, group, id, member);
+                let assigned = assigned_partitions(&assignment).into_iter().flatten();
                 let partitions =
                     assigned.filter(|(topic, _)| *topic == stream.as_str()).flat_map(|(_, partitions)| partitions);
                 let partitions = partitions.filter_map(|partition| partition.try_into().ok()).collect();
@@ -123,7 +128,9 @@ impl Kafka {
         let Some(tenure) = tenure.as_mut() else { return };
         match failure {
             None => tenure.refused.remove(stream, group),
-            Some(failure) if failure.code.is_transient() || failure.code == Code::UnknownTopic => {}
+            Some(failure) if failure.code.is_transient() => {}
+            // A member notices by itself that it has lost a partition.
+            Some(Failure { code: Code::UnknownTopic | Code::UnknownMember | Code::StaleEpoch, .. }) => {}
             Some(failure) => tenure.refused.insert(RefusedCommit {
                 stream: stream.clone(),
                 group: group.to_owned(),
@@ -173,7 +180,7 @@ impl Kafka {
         let now = self.now(tenure);
         tenure.ticked = now.at;
         tenure.groups.values_mut().for_each(|group| group.tick(now));
-        for (name, _) in tenure.groups.extract_if(.., |_, group| group.is_empty()) {
+        for (name, _) in tenure.groups.extract_if(.., |_, group| group.is_finished()) {
             tenure.emptied.extend((now.is_taking_over && tenure.emptied.len() < GROUPS_MAX).then_some(name));
         }
         !tenure.groups.is_empty()
@@ -185,6 +192,7 @@ impl Kafka {
             at: Instant::now(),
             generation: i32::try_from(secs).unwrap_or(0),
             is_taking_over: tenure.since.elapsed() < TAKEOVER,
+            had_offsets: false,
             coordinator_since: tenure.since,
         }
     }
@@ -214,6 +222,9 @@ impl Kafka {
         // A member that is taken over has not said what it reads.
         let streams = now.is_taking_over.then(|| admin::streams_of(&catalog, name)).into_iter().flatten();
         let saved = BTreeMap::from_iter(streams.filter_map(|stream| Some((stream.clone(), generation(stream)?))));
+        let began = self.parts.node.clock.now().minus_ms(tenure.since.elapsed().as_millis() as u64);
+        let created = |stream| Some(catalog.stream(stream)?.groups.get(name)?.created_at);
+        now.had_offsets = saved.iter().any(|(stream, it)| *it <= tenure.revision || created(stream) < Some(began));
         // Its commit must not undo a move, or a dismissal by this coordinator.
         now.is_taking_over &=
             !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
@@ -224,6 +235,8 @@ impl Kafka {
                     let stream = catalog.stream(topic)?;
                     Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
                 });
+                let topics = group.topics().clone();
+                group.set_layout(|| heartbeats::layout_of(&catalog, &*topics));
                 group.followed = Some(catalog.revision());
             }
             return step(group, now);

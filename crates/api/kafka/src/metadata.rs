@@ -15,7 +15,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use thalweg_access::OneOf;
-use thalweg_catalog::{Catalog, Shard, Stream};
+use thalweg_catalog::{Catalog, FeatureLevel, Shard, Stream};
 use thalweg_types::{GroupId, NodeId, Partition, ShardId, StreamName};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -34,6 +34,8 @@ const UNKNOWN_STREAM_WAIT: Duration = Duration::from_millis(200);
 /// About how many topics one request creates, and how long it waits for them to open. Clients ask again for the others.
 const CREATIONS_MAX: usize = 16;
 const CREATION_WAIT: Duration = Duration::from_secs(5);
+/// How long ApiVersions waits for a new cluster to raise its feature level. The offers last as long as the connection.
+const LEVEL_WAIT: Duration = Duration::from_secs(2);
 const NULL_NAMES_SINCE: i16 = 12;
 
 /// The port through which a client has connected. It decides which addresses of the nodes the client can reach.
@@ -110,17 +112,10 @@ fn host_and_port(address: &str) -> (&str, i32) {
     (host.trim_start_matches('[').trim_end_matches(']'), port.parse().unwrap_or(0))
 }
 
-pub(crate) fn api_versions(request: &Request) -> Result<Bytes, String> {
-    let versions = APIS.iter().map(|api| {
-        // Unless Produce begins at 0, librdkafka before 2.1 takes the server for one without compression or Fetch.
-        let lowest = if api.key == ApiKey::Produce { 0 } else { *api.versions.start() };
-        ApiVersion::default().with_api_key(api.key as i16).with_min_version(lowest).with_max_version(api.offered)
-    });
-    let answer = ApiVersionsResponse::default().with_api_keys(versions.collect());
-    match request.api.versions.contains(&request.version) {
-        true => request.answer(&answer, request.version),
-        false => request.answer(&answer.with_error_code(Code::UnsupportedVersion as i16), 0),
-    }
+/// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.
+pub(crate) fn listed_topics(catalog: &Catalog) -> impl Iterator<Item = &Stream> {
+    let streams = catalog.streams().map(|stream| &**stream);
+    streams.filter(|stream| stream.serves() && stream.settings.partitions.is_some() && stream.name.region().is_none())
 }
 
 impl Kafka {
@@ -141,6 +136,22 @@ impl Kafka {
 }
 
 impl Session {
+    pub(crate) async fn api_versions(&self, request: &Request) -> Result<Bytes, String> {
+        let has_level = self.front.parts.node.has_level(FeatureLevel::TOPIC_IDS);
+        let offers_all = timeout(LEVEL_WAIT, has_level).await.unwrap_or(false);
+        let versions = APIS.iter().map(|api| {
+            // Unless Produce begins at 0, librdkafka before 2.1 takes the server for one without compression or Fetch.
+            let lowest = if api.key == ApiKey::Produce { 0 } else { *api.versions.start() };
+            let highest = if offers_all { *api.versions.end() } else { api.offered };
+            ApiVersion::default().with_api_key(api.key as i16).with_min_version(lowest).with_max_version(highest)
+        });
+        let answer = ApiVersionsResponse::default().with_api_keys(versions.collect());
+        match request.api.versions.contains(&request.version) {
+            true => request.answer(&answer, request.version),
+            false => request.answer(&answer.with_error_code(Code::UnsupportedVersion as i16), 0),
+        }
+    }
+
     pub(crate) async fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
         let named = request.topics.filter(|topics| self.version > 0 || !topics.is_empty());
         let mut unknown_ids = Vec::new();
@@ -254,17 +265,13 @@ impl Session {
         failures
     }
 
-    /// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.
     fn known_streams(&self, catalog: &Catalog) -> Vec<TopicName> {
         // A client without its login only gets an empty list. The log says why.
         if let Err(denied) = self.permit(Code::ClusterDenied, &[], None) {
             self.report(denied.code, &denied.text);
         }
-        let streams = catalog
-            .streams()
-            .filter(|stream| stream.serves() && stream.settings.partitions.is_some() && stream.name.region().is_none());
-        let known = streams.filter(|stream| self.denial(KNOWS_STREAM, Some(&stream.name)).is_none());
-        known.map(|stream| topic_name(stream)).collect()
+        let known = listed_topics(catalog).filter(|stream| self.denial(KNOWS_STREAM, Some(&stream.name)).is_none());
+        known.map(topic_name).collect()
     }
 }
 

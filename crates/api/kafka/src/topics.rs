@@ -11,6 +11,7 @@ mod create;
 mod describe;
 pub(crate) mod ids;
 pub(crate) mod missing;
+mod sizes;
 
 use std::time::Duration;
 

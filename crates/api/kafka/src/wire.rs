@@ -4,8 +4,8 @@
 //! checked first. Record [`batch`]es are read and written here, because that crate keeps only one header of each name and
 //! [unpacks](codecs) without a bound.
 //!
-//! The front serves the versions of Kafka 4.0, because a client that is pinned to a broker release sends them without
-//! asking. Clients that ask are offered a newer version only if they need it: see docs/decisions/kafka.md.
+//! The front serves the versions of Kafka 4.0. It offers those with topic IDs only once an ID survives a restore: see
+//! docs/decisions/kafka.md.
 
 pub(crate) mod batch;
 pub(crate) mod codecs;
@@ -28,9 +28,10 @@ use shape::Field::{self, Blob, Fixed, List, Since, Tagged, Text, Until, Values};
 /// One kind of request.
 pub(crate) struct Api {
     pub(crate) key: ApiKey,
+    pub(crate) kind: Kind,
     pub(crate) name: &'static str,
     pub(crate) versions: RangeInclusive<i16>,
-    /// The highest version that ApiVersions reports.
+    /// The highest version that ApiVersions reports until the cluster has `FeatureLevel::TOPIC_IDS`.
     pub(crate) offered: i16,
     shape: &'static [Field],
 }
@@ -43,8 +44,19 @@ impl Api {
 
 macro_rules! apis {
     ($($key:ident $versions:expr, offers $offered:literal, $shape:expr;)*) => {
+        /// The requests of [`APIS`]. Unlike [`ApiKey`], it lets the compiler check that each has a handler.
+        #[derive(Clone, Copy)]
+        pub(crate) enum Kind { $($key,)* }
+
         pub(crate) const APIS: &[Api] = &[$(
-            Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, offered: $offered, shape: &$shape },
+            Api {
+                key: ApiKey::$key,
+                kind: Kind::$key,
+                name: stringify!($key),
+                versions: $versions,
+                offered: $offered,
+                shape: &$shape,
+            },
         )*];
     };
 }
@@ -119,8 +131,13 @@ apis! {
     AlterConfigs 0..=2, offers 2, [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)];
     IncrementalAlterConfigs 0..=1, offers 1, [List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1)];
     OffsetDelete 0..=0, offers 0, [Text, List(&[Text, List(&[Fixed(4)])])];
+    ConsumerGroupHeartbeat 0..=1, offers 1, [
+        Text, Text, Fixed(4), Text, Text, Fixed(4), NAMES, Since(1, &Text), Text, List(&[UUID, NUMBERS]),
+    ];
+    ConsumerGroupDescribe 0..=1, offers 1, [NAMES, Fixed(1)];
+    DescribeLogDirs 1..=4, offers 4, [PARTITIONS];
     // It is never decoded, and always refused. If it is not listed, librdkafka waits for ever without an error.
-    ConsumerGroupHeartbeat 0..=1, offers 1, [];
+    ShareGroupHeartbeat 1..=1, offers 1, [];
 }
 
 /// A request whose header is read.
@@ -231,7 +248,7 @@ mod tests {
                 let mut body = Bytes::copy_from_slice(body);
                 let is_decoded = match api.key {
                     $(ApiKey::$key => $message::decode(&mut body, version).is_ok(),)*
-                    ApiKey::ApiVersions | ApiKey::ConsumerGroupHeartbeat => return Some(0),
+                    ApiKey::ApiVersions | ApiKey::ShareGroupHeartbeat => return Some(0),
                     key => panic!("{key:?} is not tested"),
                 };
                 is_decoded.then_some(body.len())
@@ -247,6 +264,8 @@ mod tests {
             CreatePartitions CreatePartitionsRequest DeleteGroups DeleteGroupsRequest
             DeleteRecords DeleteRecordsRequest DescribeAcls DescribeAclsRequest AlterConfigs AlterConfigsRequest
             IncrementalAlterConfigs IncrementalAlterConfigsRequest OffsetDelete OffsetDeleteRequest
+            ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupDescribe ConsumerGroupDescribeRequest
+            DescribeLogDirs DescribeLogDirsRequest
         )
     }
 

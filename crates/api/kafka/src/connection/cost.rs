@@ -67,10 +67,15 @@ impl Session {
             ApiKey::Metadata if listed < EXPENSIVE_ENTRIES => {
                 listed + request.decode::<MetadataRequest>().map_or(0, |request| self.described_partitions(&request))
             }
-            ApiKey::DescribeConfigs | ApiKey::CreateTopics | ApiKey::DescribeGroups | ApiKey::DeleteGroups => {
-                listed * DESCRIPTION_ENTRIES
-            }
+            ApiKey::DescribeConfigs
+            | ApiKey::CreateTopics
+            | ApiKey::DescribeGroups
+            | ApiKey::ConsumerGroupDescribe
+            | ApiKey::DeleteGroups => listed * DESCRIPTION_ENTRIES,
             ApiKey::JoinGroup => listed + request.body_bytes() / SUBSCRIBED_TOPIC_BYTES,
+            ApiKey::DescribeLogDirs => {
+                listed + self.described_partitions(&MetadataRequest::default().with_topics(None))
+            }
             // These search all streams.
             ApiKey::ListGroups => listed + EXPENSIVE_ENTRIES,
             ApiKey::OffsetFetch if listed == 0 => EXPENSIVE_ENTRIES,
@@ -107,6 +112,18 @@ impl Session {
             // Otherwise a client could send many of these requests at once, and keep the thread for all of them.
             yield_now().await;
         }
+        let runner = self.runner(entries);
+        self.is_apart = matches!(runner, Runner::Apart { .. });
+        runner
+    }
+
+    /// Runs a computation whose size only the handler knows. It takes a turn of its own if the request has none.
+    pub(crate) async fn compute<T>(&self, entries: usize, work: impl FnOnce() -> T) -> T {
+        let runner = if self.is_apart { Runner::Inline } else { self.runner(entries) };
+        runner.run(async { work() }).await
+    }
+
+    fn runner(&self, entries: usize) -> Runner {
         // A runtime with one thread, as in the simulation, has no other thread to which it could move its tasks.
         if entries < EXPENSIVE_ENTRIES || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
             return Runner::Inline;

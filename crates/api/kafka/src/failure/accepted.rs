@@ -110,6 +110,7 @@ fn accepted(request: ApiKey) -> Accepted {
                 GroupDenied,
                 PolicyViolation,
                 FencedInstance,
+                StaleEpoch,
             ],
         ),
         // `ConsumerCoordinator` and `ListConsumerGroupOffsetsHandler`
@@ -117,7 +118,11 @@ fn accepted(request: ApiKey) -> Accepted {
             (OF_COORDINATOR, &[Unknown, UnknownTopic, InvalidTopic, InvalidGroupId, TopicDenied, GroupDenied])
         }
         // `DeleteConsumerGroupOffsetsHandler`, `DeleteConsumerGroupsHandler` and `DescribeConsumerGroupsHandler`
-        ApiKey::OffsetDelete | ApiKey::DeleteGroups | ApiKey::DescribeGroups | ApiKey::ListGroups => (
+        ApiKey::OffsetDelete
+        | ApiKey::DeleteGroups
+        | ApiKey::DescribeGroups
+        | ApiKey::ConsumerGroupDescribe
+        | ApiKey::ListGroups => (
             OF_COORDINATOR,
             &[
                 Unknown,
@@ -135,7 +140,22 @@ fn accepted(request: ApiKey) -> Accepted {
             ],
         ),
         // `AbstractHeartbeatRequestManager`
-        ApiKey::ConsumerGroupHeartbeat | ApiKey::ApiVersions => (OF_COORDINATOR, &[UnsupportedVersion]),
+        ApiKey::ConsumerGroupHeartbeat => (
+            OF_COORDINATOR,
+            &[
+                InvalidRequest,
+                UnknownMember,
+                GroupDenied,
+                UnsupportedVersion,
+                GroupFull,
+                FencedInstance,
+                FencedEpoch,
+                UnreleasedInstance,
+                UnsupportedAssignor,
+                InvalidPattern,
+            ],
+        ),
+        ApiKey::ShareGroupHeartbeat | ApiKey::ApiVersions => (OF_COORDINATOR, &[UnsupportedVersion]),
         // `SaslClientAuthenticator`. Every error ends the login.
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => {
             (&[TimedOut], &[LoginFailed, UnsupportedMechanism, IllegalSaslState])

@@ -27,7 +27,9 @@ use thalweg_types::limits::COMMIT_TEXT_BYTES_MAX;
 use thalweg_types::{Partition, ShardId};
 
 use super::admin::streams_of;
+use super::consumers::TopicPartition;
 use super::group::Identity;
+use super::membership::is_classic_id;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
 use crate::read::{Shards, Topic, oldest};
@@ -37,8 +39,12 @@ use crate::wire::text;
 const CALLS_MAX: usize = 32;
 /// The offset of a partition without a commit. Any negative offset is stored and returned as it is, and is no position.
 pub(super) const NO_OFFSET: i64 = -1;
+/// The first version of OffsetCommit that members of the consumer protocol use.
+const MEMBER_EPOCHS_SINCE: i16 = 9;
 /// Members and the tools that show lag may know the offsets.
 const KNOWS_OFFSETS: &[OneOf] = &[&["DescribeGroup", "GetRecords"]];
+
+type Refusals = BTreeMap<TopicPartition, Code>;
 
 /// The commits of one group in one topic.
 pub(super) struct Commits<'s> {
@@ -51,16 +57,15 @@ pub(super) struct Commits<'s> {
 
 impl Session {
     pub(crate) async fn commit_offsets(&self, request: OffsetCommitRequest) -> OffsetCommitResponse {
-        let (name, generation) = (request.group_id.as_str(), request.generation_id_or_member_epoch);
-        let from = Identity { member: &request.member_id, instance: request.group_instance_id.as_deref(), generation };
+        let name = request.group_id.as_str();
         // Before the member is checked: if the group is moved after that, the commit is of its old generation.
         let catalog = self.catalog_with(request.topics.iter().map(|topic| topic.name.as_str())).await;
-        let allowed = self.in_group(name, |group, now| group.may_commit(from, now));
+        let allowed = self.refused_partitions(&catalog, &request);
         self.front.note_use(name);
         let mut topics = Vec::new();
         for asked in request.topics {
-            let topic = allowed.clone().and_then(|()| self.readable(&catalog, &asked.name));
-            let commits = checked(&topic, &asked);
+            let topic = allowed.as_ref().map_err(Clone::clone).and_then(|_| self.readable(&catalog, &asked.name));
+            let commits = checked(&topic, &asked, allowed.as_ref().ok());
             let valid = Vec::from_iter(commits.iter().flatten().cloned());
             let saved = match &topic {
                 Ok(topic) if !valid.is_empty() => {
@@ -84,6 +89,29 @@ impl Session {
                 .push(OffsetCommitResponseTopic::default().with_partitions(partitions.collect()).with_name(asked.name));
         }
         OffsetCommitResponse::default().with_topics(topics)
+    }
+
+    /// Checks the sender of a commit. A member of the consumer protocol can be refused for single partitions.
+    fn refused_partitions(&self, catalog: &Catalog, request: &OffsetCommitRequest) -> Result<Refusals> {
+        let generation = request.generation_id_or_member_epoch;
+        let from = Identity { member: &request.member_id, instance: request.group_instance_id.as_deref(), generation };
+        let mut partitions = Vec::new();
+        for topic in &request.topics {
+            let Some(stream) = stream_name(&topic.name).ok().and_then(|name| catalog.stream(&name)) else { continue };
+            let numbers = topic.partitions.iter().flat_map(|it| Partition::try_from(it.partition_index));
+            partitions.extend(numbers.map(|partition| (stream.id, partition)));
+        }
+        // A new coordinator must not adopt a member of the consumer protocol as a classic one.
+        let may_be_consumer = self.version >= MEMBER_EPOCHS_SINCE && generation >= 0 && !is_classic_id(from.member);
+        self.in_group(&request.group_id, |group, now| {
+            let is_consumer = group.consumers().get(from.member).is_some();
+            if !is_consumer && (!may_be_consumer || group.has_classic_member(from.member)) {
+                return group.may_commit(from, now).map(|()| Refusals::new());
+            }
+            let consumers = group.committing_consumers(from, now)?;
+            let refusal = |it| Some((it, consumers.may_commit(from.member, generation, it).err()?.code));
+            Ok(partitions.into_iter().filter_map(refusal).collect())
+        })
     }
 
     /// Creates the group in the stream with its first commit.
@@ -180,15 +208,23 @@ impl Session {
     }
 }
 
-fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
+fn checked(
+    topic: &Result<Topic>,
+    asked: &OffsetCommitRequestTopic,
+    refusals: Option<&Refusals>,
+) -> Vec<Result<OffsetCommit>> {
     let commits = asked.partitions.iter().map(|commit| {
-        let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
+        let topic = topic.as_ref().map_err(Clone::clone)?;
+        let partition = topic.partition(commit.partition_index)?;
+        if let Some(code) = refusals.and_then(|refusals| refusals.get(&(topic.stream.id, partition))) {
+            return Err((*code).into());
+        }
+        let leader_epoch = u32::try_from(commit.committed_leader_epoch).ok();
         let offset = commit.committed_offset.cast_unsigned();
         let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
         match metadata.len() {
             0..=COMMIT_TEXT_BYTES_MAX => {
-                let leader_epoch = u32::try_from(commit.committed_leader_epoch).ok();
-                Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned(), leader_epoch })
+                Ok(OffsetCommit { partition: partition.into(), offset, metadata: metadata.to_owned(), leader_epoch })
             }
             _ => Err(Code::MetadataTooLarge
                 .because(format!("the offset commit metadata exceeds the maximum of {COMMIT_TEXT_BYTES_MAX} bytes"))),

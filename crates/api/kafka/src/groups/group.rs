@@ -1,4 +1,4 @@
-//! The members of one group, and its rebalances. It reads no clock.
+//! The members of one group, and the rebalances of its classic members. It reads no clock.
 //!
 //! ```text
 //!   a member comes, goes or is silent ──► Joining ── all have joined ──► Syncing ── the leader assigns ──► Stable
@@ -6,6 +6,7 @@
 //! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
 //! newest generation commit. A new coordinator elects no leader of a worker group while the former leader's session may last.
 
+mod mixed;
 mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use thalweg_types::{StreamId, StreamName, UnixMillis};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::consumers::{Consumers, LEAVING};
 use crate::failure::{Code, Failure, Result};
 use owners::Owner;
 pub(super) use owners::Party;
@@ -29,7 +31,7 @@ pub(super) const TAKEOVER: Duration = Duration::from_secs(60);
 /// A new group waits this long after each arrival, because members often start together.
 const GATHERING: Duration = Duration::from_millis(300);
 /// And at most this long. The members of the last coordinator get it whole: their heartbeats are 3 s apart by default.
-const GATHERING_MAX: Duration = Duration::from_secs(5);
+pub(super) const GATHERING_MAX: Duration = Duration::from_secs(5);
 /// The timeouts of a member that has only sent heartbeats to this coordinator. They are the defaults of Java's client.
 const ADOPTED_SESSION: Duration = Duration::from_secs(45);
 const ADOPTED_REBALANCE: Duration = Duration::from_secs(300);
@@ -39,7 +41,7 @@ const PROBATION_SESSION: Duration = Duration::from_secs(6);
 /// Queued requests arrive together, so a heartbeat this long after the adoption is from a live member.
 const PROOF_OF_LIFE: Duration = Duration::from_secs(1);
 /// How far the generation that an adopted member reports may be ahead of the clock, and still count.
-const GENERATION_LEAD_MAX: i32 = 86_400;
+pub(super) const GENERATION_LEAD_MAX: i32 = 86_400;
 /// What a member takes beside its texts.
 const MEMBER_BYTES: usize = 1024;
 /// The topics of all members together. Each request of a member is authorized for each of them.
@@ -53,6 +55,9 @@ pub(super) struct Now {
     pub(super) generation: i32,
     /// Whether members of an earlier coordinator may still turn up.
     pub(super) is_taking_over: bool,
+    /// Whether the group had offsets before this coordinator began. Earlier members may then be reading, even if a move of
+    /// the group keeps them from being taken over.
+    pub(super) had_offsets: bool,
     /// When this node became the coordinator.
     pub(super) coordinator_since: Instant,
 }
@@ -126,7 +131,9 @@ enum Phase {
 }
 
 pub(super) struct Group {
+    /// The classic members.
     seats: BTreeMap<String, Seat>,
+    consumers: Consumers,
     phase: Phase,
     /// 0 until this coordinator has begun one, or has dismissed the members.
     generation: i32,
@@ -151,12 +158,17 @@ pub(super) struct Group {
 
 impl Member {
     fn bytes(&self) -> usize {
+        self.bytes_with(self.topics.len())
+    }
+
+    /// Its size with so many topics.
+    pub(super) fn bytes_with(&self, topics: usize) -> usize {
         // The subscriptions are in memory as bytes, and as names here and in the group.
         let protocols: usize = self.protocols.iter().map(|(name, subscription)| name.len() + subscription.len()).sum();
         MEMBER_BYTES
             + self.protocol_type.len()
             + protocols
-            + 128 * self.topics.len()
+            + 128 * topics
             + self.instance.as_ref().map_or(0, String::len)
     }
 
@@ -179,7 +191,7 @@ impl Seat {
     }
 }
 
-fn no_memory() -> Failure {
+pub(super) fn no_memory() -> Failure {
     Code::GroupFull.because(
         "the group members of this access key or address have used up their share of the coordinator's memory: run \
          fewer consumers, or subscribe to fewer topics",
@@ -195,6 +207,7 @@ impl Group {
         let (seats, protocol, leader, incarnations, topics) = Default::default();
         Group {
             seats,
+            consumers: Consumers::default(),
             phase: Phase::Stable,
             generation: 0,
             adopted_generation: 0,
@@ -211,10 +224,15 @@ impl Group {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.seats.is_empty()
+        self.seats.is_empty() && self.consumers.is_empty()
     }
 
+    /// The members of both protocols.
     pub(super) fn members(&self) -> impl Iterator<Item = (&String, &Member)> {
+        self.classic_members().chain(self.consumers.iter().map(|(id, consumer)| (id, &consumer.member)))
+    }
+
+    fn classic_members(&self) -> impl Iterator<Item = (&String, &Member)> {
         self.seats.iter().map(|(id, seat)| (id, &seat.member))
     }
 
@@ -234,13 +252,15 @@ impl Group {
 
     /// Whether a member subscribes to the topic, or has not reported its subscription yet.
     pub(super) fn may_read(&self, topic: &StreamName) -> bool {
-        self.seats.values().any(|seat| seat.adopted.is_some() || seat.member.topics.contains(topic))
+        self.seats.values().any(|seat| seat.adopted.is_some())
+            || self.members().any(|(_, it)| it.topics.contains(topic))
     }
 
     /// Its state in Kafka's words, and its protocol.
     pub(super) fn state(&self) -> (&'static str, &str) {
         match self.phase {
             _ if self.is_empty() => ("Empty", ""),
+            _ if self.seats.is_empty() => (self.consumers.state(), self.consumers.assignor().name()),
             Phase::Joining { .. } => ("PreparingRebalance", ""),
             Phase::Syncing { .. } => ("CompletingRebalance", &self.protocol),
             Phase::Stable => ("Stable", &self.protocol),
@@ -257,7 +277,7 @@ impl Group {
     }
 
     /// Dismisses all members if a topic was deleted and created again. They would continue at their old offsets, because
-    /// these versions of the protocol have no topic ids.
+    /// older versions of the protocol have no topic ids, and a restored topic keeps its id.
     ///
     /// Also dismisses them if a stream has become a topic. librdkafka does not ask again for offsets that were refused.
     pub(super) fn follow_topics(&mut self, incarnation_of: impl Fn(&StreamName) -> Option<Incarnation>) {
@@ -272,10 +292,19 @@ impl Group {
         self.members().for_each(|(_, member)| topics.extend(&member.topics));
         self.topics = Arc::new(topics.into_iter().cloned().collect());
         self.followed = None;
+        if self.uses_consumer_protocol() {
+            self.forget_other_topics();
+        }
+    }
+
+    fn forget_other_topics(&mut self) {
+        self.stream_generations.retain(|stream, _| self.topics.contains(stream));
+        self.incarnations.retain(|topic, _| self.topics.contains(topic));
     }
 
     fn dismiss(&mut self) {
         std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
+        self.consumers.dismiss();
         self.collect_topics();
         self.stream_generations.clear();
         self.incarnations.clear();
@@ -290,12 +319,15 @@ impl Group {
         has_restarted: bool,
         now: Now,
     ) -> Result<oneshot::Receiver<Result<Joined>>> {
+        if member.protocol_type != CONSUMER && !self.consumers.is_empty() {
+            return Err(Code::InconsistentProtocol.because("the group has consumers: use another `group.id`"));
+        }
         let twin = self.twin(id, member.instance.as_deref());
         if twin.is_some() && !has_restarted {
             return Err(Code::FencedInstance.into());
         }
         let others = || {
-            self.members()
+            self.classic_members()
                 .filter(|(other, it)| *other != id && Some(*other) != twin.as_ref() && !it.protocols.is_empty())
         };
         if let Some((_, other)) = others().find(|(_, other)| other.protocol_type != member.protocol_type) {
@@ -425,9 +457,19 @@ impl Group {
     }
 
     pub(super) fn leave(&mut self, id: &str, instance: Option<&str>, now: Now) -> Result<()> {
+        // Kafka's tools remove members of either protocol with this request.
+        let is_named = |other: &str, member: &Member| match id {
+            "" => instance.is_some() && member.instance.as_deref() == instance,
+            id => id == other,
+        };
+        let named = self.consumers.iter().find(|(other, consumer)| is_named(other, &consumer.member));
+        if let Some(id) = named.map(|(id, _)| id.clone()) {
+            self.remove_consumer(&id, LEAVING, now);
+            return Ok(());
+        }
         let id = if id.is_empty() { self.twin(id, instance).unwrap_or_default() } else { id.to_owned() };
         self.seats.remove(&id).ok_or(Code::UnknownMember)?.refuse(Code::UnknownMember);
-        if self.is_empty() {
+        if self.seats.is_empty() {
             self.collect_topics();
         }
         self.rebalance(now);
@@ -447,13 +489,16 @@ impl Group {
         if self.seats.len() < before {
             self.rebalance(now);
         }
+        if self.consumers.tick(now) > 0 || self.seats.len() < before && self.uses_consumer_protocol() {
+            self.collect_topics();
+        }
         self.end_joining(now);
     }
 
     /// The other member that has this instance.
     fn twin(&self, id: &str, instance: Option<&str>) -> Option<String> {
         let instance = instance?;
-        self.members()
+        self.classic_members()
             .find(|(other, member)| *other != id && member.instance.as_deref() == Some(instance))
             .map(|(id, _)| id.clone())
     }
@@ -493,6 +538,10 @@ impl Group {
     }
 
     fn rebalance(&mut self, now: Now) {
+        if self.uses_consumer_protocol() {
+            // The next classic member begins a rebalance of its own, with its whole timeout.
+            self.phase = Phase::Stable;
+        }
         if !matches!(self.phase, Phase::Joining { .. }) {
             for seat in self.seats.values_mut().filter(|seat| seat.waiting.is_some()) {
                 seat.heard = now.at;
@@ -516,7 +565,8 @@ impl Group {
 
     /// Begins the next generation if all members have joined.
     fn end_joining(&mut self, now: Now) {
-        let is_due = matches!(self.phase, Phase::Joining { not_before, .. } if now.at >= not_before);
+        let is_due = matches!(self.phase, Phase::Joining { not_before, .. } if now.at >= not_before)
+            && !self.consumers.owns_partitions();
         let Some(first) =
             self.seats.keys().next().filter(|_| is_due && self.seats.values().all(|seat| seat.waiting.is_some()))
         else {
@@ -525,14 +575,14 @@ impl Group {
         if !self.seats.contains_key(&self.leader) {
             self.leader = first.clone();
         }
-        let is_common = |name: &&String| self.members().all(|(_, member)| member.subscription(name).is_some());
+        let is_common = |name: &&String| self.classic_members().all(|(_, member)| member.subscription(name).is_some());
         let common = self.seats[&self.leader].member.protocols.iter().map(|(name, _)| name).find(is_common);
         self.protocol = common.cloned().unwrap_or_default();
         self.generation = self.generation.max(self.adopted_generation).saturating_add(1).max(now.generation);
         self.phase = Phase::Syncing { since: now.at };
         self.collect_topics();
-        self.stream_generations.retain(|stream, _| self.topics.contains(stream));
-        self.incarnations.retain(|topic, _| self.topics.contains(topic));
+        self.forget_other_topics();
+        self.consumers.end_takeover();
         let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));
         for (seat, joined) in self.seats.values_mut().zip(answers) {
             seat.heard = now.at;
@@ -550,7 +600,7 @@ impl Group {
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            members: if id == self.leader { self.members().map(described).collect() } else { Vec::new() },
+            members: if id == self.leader { self.classic_members().map(described).collect() } else { Vec::new() },
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::wire::text;
 /// Kafka's upper bound.
 const SESSION_MS: RangeInclusive<i32> = 1_000..=1_800_000;
 const LEAVES_PER_STEP: usize = 64;
-const MEMBER_ID_BYTES_MAX: usize = 512;
+pub(super) const MEMBER_ID_BYTES_MAX: usize = 512;
 /// Clients offer up to five ways to assign partitions.
 const PROTOCOLS_MAX: usize = 32;
 const PROTOCOL_TYPE_BYTES_MAX: usize = 255;
@@ -36,6 +36,11 @@ const ASKS_FOR_ID_SINCE: i16 = 4;
 
 pub(super) fn check_name(group: &str) -> Result<()> {
     check_kafka_group_name(group).map_err(|refusal| Code::InvalidGroupId.because(refusal.to_string()))
+}
+
+/// Whether a member id has the form that JoinGroup gives it. The members of the consumer protocol choose their own.
+pub(super) fn is_classic_id(id: &str) -> bool {
+    id.rsplit_once('-').is_some_and(|(_, random)| random.len() == 32 && random.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
 impl Session {
@@ -125,11 +130,6 @@ impl Session {
         let protocols = request.protocols.iter().map(|it| (it.name.to_string(), Bytes::copy_from_slice(&it.metadata)));
         let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
         Ok(Member {
-            owner: self.owner(),
-            instance: request.group_instance_id.as_ref().filter(|id| !id.is_empty()).map(ToString::to_string),
-            client_id: cut_for_log(&self.client_id).to_owned(),
-            host: self.peer.ip.to_canonical().to_string(),
-            joined: self.front.parts.node.clock.now(),
             session: duration(request.session_timeout_ms),
             rebalance: duration(if self.version == 0 {
                 request.session_timeout_ms
@@ -139,8 +139,20 @@ impl Session {
             protocol_type: request.protocol_type.to_string(),
             protocols: protocols.collect(),
             topics,
-            assignment: Bytes::new(),
+            ..self.sender(request.group_instance_id.as_deref())
         })
+    }
+
+    /// The sender of the current request, as a member that joins now.
+    pub(super) fn sender(&self, instance: Option<&str>) -> Member {
+        Member {
+            owner: self.owner(),
+            instance: instance.filter(|id| !id.is_empty()).map(str::to_owned),
+            client_id: cut_for_log(&self.client_id).to_owned(),
+            host: self.peer.ip.to_canonical().to_string(),
+            joined: self.front.parts.node.clock.now(),
+            ..Member::default()
+        }
     }
 
     /// The topics of a consumer, if it may read them and its group can commit in them.
@@ -155,14 +167,20 @@ impl Session {
                 return Err(too_many_topics());
             }
         }
-        if topics.is_empty() {
-            self.permit_empty_subscription(&request.group_id)?;
-        }
-        for topic in &topics {
-            self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
-            self.check_group(topic, &request.group_id)?;
-        }
+        self.permit_subscription(&request.group_id, &topics)?;
         Ok(topics)
+    }
+
+    /// Checks that the caller may read the topics, and that the group can commit in them.
+    pub(super) fn permit_subscription(&self, group: &str, topics: &BTreeSet<StreamName>) -> Result<()> {
+        if topics.is_empty() {
+            self.permit_empty_subscription(group)?;
+        }
+        for topic in topics {
+            self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
+            self.check_group(topic, group)?;
+        }
+        Ok(())
     }
 
     /// Fails if nodes of an earlier release could not store a group of this name.

@@ -1,6 +1,6 @@
 //! What consumers tell each other through the coordinator. All versions of both messages begin alike.
 
-use bytes::Buf;
+use bytes::{Buf, BufMut, Bytes};
 
 use super::ENTRIES_MAX;
 
@@ -14,6 +14,20 @@ pub(crate) fn subscribed_topics(mut subscription: &[u8]) -> Option<Vec<&str>> {
 pub(crate) fn assigned_partitions(mut assignment: &[u8]) -> Option<Vec<(&str, Vec<i32>)>> {
     assignment.try_get_i16().ok()?;
     list(&mut assignment, |from| Some((name(from)?, list(from, |from| from.try_get_i32().ok())?)))
+}
+
+/// An assignment in the first version, without user data.
+pub(crate) fn assignment(topics: &[(&str, Vec<i32>)]) -> Bytes {
+    let mut bytes = vec![0; size_of::<i16>()];
+    bytes.put_i32(topics.len() as i32);
+    for (topic, partitions) in topics {
+        bytes.put_u16(topic.len() as u16);
+        bytes.put_slice(topic.as_bytes());
+        bytes.put_i32(partitions.len() as i32);
+        partitions.iter().for_each(|partition| bytes.put_i32(*partition));
+    }
+    bytes.put_i32(-1);
+    bytes.into()
 }
 
 fn list<'b, T>(from: &mut &'b [u8], entry: impl Fn(&mut &'b [u8]) -> Option<T>) -> Option<Vec<T>> {

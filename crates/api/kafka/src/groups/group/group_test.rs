@@ -13,7 +13,13 @@ impl Story {
     fn new() -> Story {
         Story {
             group: Group::new(Share::new(1 << 20), BTreeMap::new()),
-            now: Now { at: Instant::now(), generation: 100, is_taking_over: false, coordinator_since: Instant::now() },
+            now: Now {
+                at: Instant::now(),
+                generation: 100,
+                is_taking_over: false,
+                had_offsets: false,
+                coordinator_since: Instant::now(),
+            },
         }
     }
 

@@ -37,12 +37,12 @@ impl Group {
     /// The members that have logged in with any other access key.
     pub(in crate::groups) fn parties_except(&self, key: Option<&str>) -> Vec<Party> {
         let mut parties = BTreeMap::new();
-        for seat in self.seats.values().filter(|seat| seat.member.key() != key) {
-            let Some(owner) = &seat.member.owner else { continue };
+        for (id, member) in self.members().filter(|(_, member)| member.key() != key) {
+            let Some(owner) = &member.owner else { continue };
             let new = || Party { owner: owner.clone(), topics: BTreeSet::new(), is_adopted: false };
             let party = parties.entry(&owner.caller.key).or_insert_with(new);
-            party.topics.extend(seat.member.topics.iter().cloned());
-            party.is_adopted |= seat.adopted.is_some();
+            party.topics.extend(member.topics.iter().cloned());
+            party.is_adopted |= self.seats.get(id).is_some_and(|seat| seat.adopted.is_some());
         }
         parties.into_values().collect()
     }
@@ -58,6 +58,6 @@ impl Group {
             self.rebalance(now);
             self.end_joining(now);
         }
-        before - self.seats.len()
+        before - self.seats.len() + self.expel_consumers(is_expelled, now)
     }
 }

@@ -1,0 +1,381 @@
+//! Stories of single members, and a model in which clients, a lossy network and changing coordinators interleave.
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::groups::group::{CONSUMER, GATHERING_MAX, Group, Identity, Joined, TAKEOVER};
+
+const STREAM: StreamId = StreamId(1);
+const REBALANCE: Duration = Duration::from_secs(300);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn topic() -> StreamName {
+    "t".parse().unwrap()
+}
+
+/// A consumer as Kafka's Java client implements it.
+#[derive(Clone, Default)]
+struct Client {
+    id: String,
+    instance: Option<String>,
+    epoch: i32,
+    /// The partitions that it reads.
+    owned: BTreeSet<TopicPartition>,
+    /// The last assignment that it has received, and the one that it has begun to apply.
+    assigned: BTreeSet<TopicPartition>,
+    applying: Option<BTreeSet<TopicPartition>>,
+    /// Its last report; `None` if its next heartbeat contains everything.
+    reported: Option<BTreeSet<TopicPartition>>,
+}
+
+impl Client {
+    fn named(id: &str) -> Client {
+        Client { id: id.to_owned(), ..Client::default() }
+    }
+
+    /// Begins to apply its assignment, or finishes that.
+    fn work(&mut self) {
+        match self.applying.take() {
+            Some(applied) => self.owned = applied,
+            None => self.applying = Some(self.assigned.clone()).filter(|assigned| *assigned != self.owned),
+        }
+    }
+
+    fn receive(&mut self, answer: Result<Assigned>) {
+        match answer {
+            Ok(Assigned { epoch, partitions, .. }) => {
+                self.epoch = epoch;
+                self.assigned = partitions.into_iter().collect();
+            }
+            Err(failure) if failure.code.is_transient() => self.reported = None,
+            Err(_) => *self = Client { instance: self.instance.clone(), ..Client::named(&self.id) },
+        }
+    }
+}
+
+struct Story {
+    group: Group,
+    now: Now,
+    partitions: u32,
+}
+
+impl Story {
+    fn new(partitions: u32) -> Story {
+        let at = Instant::now();
+        let now = Now { at, generation: 100, is_taking_over: false, had_offsets: false, coordinator_since: at };
+        Story { group: Group::new(Share::new(1 << 20), BTreeMap::new()), now, partitions }
+    }
+
+    /// The group has offsets.
+    fn change_coordinator(&mut self) {
+        self.group = Group::new(Share::new(1 << 20), [(topic(), 1)].into());
+        self.now.coordinator_since = self.now.at;
+        self.now.is_taking_over = true;
+        self.now.had_offsets = true;
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.now.at += time;
+        self.now.generation += time.as_secs() as i32;
+        self.now.is_taking_over &= self.now.at < self.now.coordinator_since + TAKEOVER;
+        self.group.tick(self.now);
+    }
+
+    fn layout(&self) -> Layout {
+        [(topic(), (STREAM, self.partitions))].into()
+    }
+
+    fn send(&mut self, client: &mut Client) -> Result<Assigned> {
+        let is_full = client.reported.is_none();
+        let resolved = Resolved { subscription: Arc::default(), topics: [topic()].into(), layout: self.layout() };
+        let beat = Heartbeat {
+            id: &client.id,
+            epoch: client.epoch,
+            member: Member { instance: client.instance.clone(), ..Member::default() },
+            rebalance: is_full.then_some(REBALANCE),
+            assignor: None,
+            resolved: is_full.then_some(resolved),
+            owned: Some(client.owned.clone()).filter(|owned| client.reported.as_ref() != Some(owned)),
+        };
+        client.reported = Some(client.owned.clone());
+        let plan = self.group.hear_consumer(beat, self.now)?;
+        self.group.assign(&client.id, plan.map(Plan::targets), self.now)
+    }
+
+    /// A heartbeat whose assignment the client applies at once. Returns how many partitions it then reads.
+    fn beat(&mut self, client: &mut Client) -> usize {
+        let answer = self.send(client);
+        client.receive(answer);
+        (0..3).for_each(|_| client.work());
+        client.owned.len()
+    }
+
+    fn settle<const N: usize>(&mut self, mut clients: [&mut Client; N]) -> [usize; N] {
+        for _ in 0..6 {
+            clients.iter_mut().for_each(|client| _ = self.beat(client));
+        }
+        clients.map(|client| client.owned.len())
+    }
+
+    fn commit(&mut self, client: &Client, epoch: i32, partition: TopicPartition) -> Result<(), Code> {
+        let from = Identity { member: &client.id, instance: None, generation: epoch };
+        let consumers = self.group.committing_consumers(from, self.now);
+        consumers.and_then(|it| it.may_commit(&client.id, epoch, partition)).map_err(|failure| failure.code)
+    }
+
+    fn join_classic(&mut self) -> oneshot::Receiver<Result<Joined>> {
+        let member = Member {
+            session: SESSION,
+            rebalance: REBALANCE,
+            protocol_type: CONSUMER.to_owned(),
+            protocols: vec![("range".to_owned(), Bytes::new())],
+            topics: [topic()].into(),
+            ..Member::default()
+        };
+        self.group.join("classic", member, false, self.now).unwrap()
+    }
+}
+
+fn pair() -> (Story, Client, Client) {
+    let mut story = Story::new(6);
+    let [mut a, mut b] = ["a", "b"].map(Client::named);
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+    (story, a, b)
+}
+
+#[test]
+fn a_new_member_waits_for_the_release_and_the_other_partitions_do_not_pause() {
+    let mut story = Story::new(6);
+    let [mut a, mut b] = ["a", "b"].map(Client::named);
+    assert_eq!(story.settle([&mut a]), [6]);
+    assert_eq!([story.beat(&mut b), story.beat(&mut a), story.beat(&mut b)], [0, 3, 0]);
+    assert_eq!(story.group.state().0, "Reconciling");
+    assert_eq!([story.beat(&mut a), story.beat(&mut b), story.beat(&mut b)], [3, 3, 3]);
+    assert_eq!(story.group.state(), ("Stable", "uniform"));
+}
+
+#[test]
+fn a_commit_may_have_any_epoch_since_the_grant_but_not_the_partition_of_another_member() {
+    let (mut story, mut a, b) = pair();
+    let own = *a.owned.first().unwrap();
+    let others = *b.owned.first().unwrap();
+    let earlier = a.epoch;
+    assert_eq!(story.commit(&a, earlier, others), Err(Code::StaleEpoch));
+    story.group.remove_consumer("b", LEAVING, story.now);
+    assert_eq!(story.beat(&mut a), 6);
+    assert_eq!([story.commit(&a, earlier, own), story.commit(&a, a.epoch, others)], [Ok(()), Ok(())]);
+    assert_eq!(story.commit(&a, earlier, others), Err(Code::StaleEpoch));
+    assert_eq!(story.commit(&b, b.epoch, others), Err(Code::UnknownMember));
+}
+
+#[test]
+fn a_member_that_is_silent_or_does_not_release_is_removed() {
+    let (mut story, mut a, _) = pair();
+    story.pass(SESSION - SECOND);
+    assert_eq!(story.beat(&mut a), 3);
+    story.pass(SECOND);
+    assert_eq!(story.settle([&mut a]), [6]);
+    let mut c = Client::named("c");
+    for _ in 0..REBALANCE.as_secs() {
+        assert_eq!(story.beat(&mut c), 0);
+        let answer = story.send(&mut a);
+        a.receive(answer);
+        story.pass(SECOND);
+    }
+    assert_eq!(story.beat(&mut c), 6);
+}
+
+#[test]
+fn a_static_member_returns_to_its_partitions_and_cannot_run_twice() {
+    let mut story = Story::new(6);
+    let instance = |id| Client { instance: Some("pod".to_owned()), ..Client::named(id) };
+    let [mut first, mut other, mut second] = [instance("first"), Client::named("other"), instance("second")];
+    story.settle([&mut first, &mut other]);
+    assert_eq!(story.send(&mut second.clone()).unwrap_err().code, Code::UnreleasedInstance);
+    story.group.remove_consumer("first", RESTARTING, story.now);
+    assert_eq!(story.settle([&mut other]), [3]);
+    story.beat(&mut second);
+    assert_eq!(second.owned, first.owned);
+}
+
+#[test]
+fn a_new_coordinator_adopts_members_with_their_partitions() {
+    let (mut story, mut a, mut b) = pair();
+    let before = [a.owned.clone(), b.owned.clone()];
+    story.change_coordinator();
+    let own = *a.owned.first().unwrap();
+    assert_eq!(story.commit(&a, a.epoch, own), Err(Code::CoordinatorLoading));
+    assert_eq!(story.settle([&mut a]), [3]);
+    assert_eq!(story.commit(&a, a.epoch, own), Ok(()));
+    story.pass(SESSION - SECOND);
+    story.settle([&mut a, &mut b]);
+    assert_eq!([a.owned, b.owned], before);
+}
+
+#[test]
+fn unclaimed_partitions_are_withheld_for_a_session_and_claimed_ones_are_not() {
+    let (mut story, mut a, _) = pair();
+    story.change_coordinator();
+    story.settle([&mut a]);
+    story.group.remove_consumer("a", LEAVING, story.now);
+    assert!(!story.group.is_finished());
+    let mut c = Client::named("c");
+    story.pass(GATHERING_MAX);
+    assert_eq!(story.settle([&mut c]), [3]);
+    story.pass(SESSION - GATHERING_MAX);
+    assert_eq!(story.settle([&mut c]), [6]);
+}
+
+#[test]
+fn of_two_claims_the_higher_epoch_wins_in_either_order() {
+    for is_stale_first in [true, false] {
+        let (mut story, mut a, mut stale) = pair();
+        story.group.remove_consumer("b", LEAVING, story.now);
+        story.pass(10 * SECOND);
+        story.settle([&mut a]);
+        story.change_coordinator();
+        story.settle([if is_stale_first { &mut stale } else { &mut a }]);
+        let disputed = *stale.owned.first().unwrap();
+        let epoch = stale.epoch;
+        assert_eq!(story.settle([&mut a, &mut stale]), [6, 0]);
+        assert!(story.commit(&stale, epoch, disputed).is_err());
+    }
+}
+
+#[test]
+fn a_dismissed_member_cannot_commit_and_keeps_its_partitions_until_it_knows() {
+    let (mut story, mut a, mut b) = pair();
+    story.group.follow(|_| Some(1));
+    story.group.follow(|_| Some(2));
+    assert_eq!(story.commit(&b, b.epoch, *b.owned.first().unwrap()), Err(Code::UnknownMember));
+    assert_eq!([story.beat(&mut a), story.beat(&mut a)], [0, 3]);
+    assert!(a.owned.is_disjoint(&b.owned));
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn a_classic_member_receives_the_partitions_after_their_release_and_returns_them_when_it_leaves() {
+    let (mut story, mut a, mut b) = pair();
+    let mut joined = story.join_classic();
+    story.pass(SECOND);
+    assert_eq!([story.settle([&mut a])[0], story.beat(&mut b)], [0, 0]);
+    assert!(joined.try_recv().is_err(), "one member has not reported its release");
+    story.beat(&mut b);
+    assert_eq!(joined.try_recv().unwrap().unwrap().members.len(), 1);
+    assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
+    story.group.leave("classic", None, story.now).unwrap();
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn partitions_count_against_the_memory_of_members() {
+    let mut story = Story::new(10_000);
+    assert_eq!(story.send(&mut Client::named("a")).unwrap_err().code, Code::GroupFull);
+    assert!(story.group.is_finished());
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Beat,
+    /// A heartbeat whose answer is lost.
+    Unanswered,
+    Work,
+    Leave,
+    Crash,
+    Pass(u32),
+    ChangeCoordinator,
+    AddPartition,
+    Seek,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        40 => Just(Step::Beat),
+        5 => Just(Step::Unanswered),
+        40 => Just(Step::Work),
+        2 => Just(Step::Leave),
+        1 => Just(Step::Crash),
+        8 => (1u32..15).prop_map(Step::Pass),
+        2 => Just(Step::ChangeCoordinator),
+        1 => Just(Step::AddPartition),
+        1 => Just(Step::Seek),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 2_000,
+        max_shrink_iters: 50_000,
+        rng_seed: prop::test_runner::RngSeed::Fixed(848),
+        ..ProptestConfig::default()
+    })]
+
+    /// A client that has had no answer for a session stops reading, as the protocol demands. Releasing a partition can
+    /// take any time, and starting one takes less than a second.
+    #[test]
+    fn no_partition_has_two_owners_and_all_have_one_in_the_end(
+        steps in prop::collection::vec((0usize..4, step()), 0..400),
+    ) {
+        let mut story = Story::new(7);
+        let mut clients = ["0", "1", "2", "3"].map(Client::named);
+        let mut answered = [story.now.at; 4];
+        let mut generation = 1;
+        for (serial, (nth, step)) in steps.into_iter().enumerate() {
+            let client = &mut clients[nth];
+            match step {
+                Step::Beat => {
+                    let answer = story.send(client);
+                    answered[nth] = if answer.is_ok() { story.now.at } else { answered[nth] };
+                    client.receive(answer);
+                }
+                Step::Unanswered => {
+                    // A member that is told of its removal counts as removed, so that answer is not lost here.
+                    let answer = story.send(client);
+                    client.receive(answer.and(Err(Code::NotCoordinator.into())));
+                }
+                Step::Work => client.work(),
+                Step::Leave | Step::Crash => {
+                    if matches!(step, Step::Leave) {
+                        story.group.remove_consumer(&client.id, LEAVING, story.now);
+                    }
+                    *client = Client::named(&format!("{nth}-{serial}"));
+                }
+                Step::Pass(secs) => {
+                    clients.iter_mut().for_each(|client| client.owned.extend(client.applying.iter().flatten()));
+                    story.pass(secs * SECOND);
+                }
+                Step::ChangeCoordinator => {
+                    story.change_coordinator();
+                    generation = 1;
+                }
+                Step::AddPartition => {
+                    story.partitions += 1;
+                    let layout = story.layout();
+                    story.group.set_layout(|| layout);
+                }
+                Step::Seek => {
+                    story.group.follow(|_| Some(generation));
+                    generation += 1;
+                    story.group.follow(|_| Some(generation));
+                }
+            }
+            for (client, answered) in clients.iter_mut().zip(answered) {
+                if story.now.at >= answered + SESSION && client.epoch != JOINING {
+                    *client = Client::named(&client.id);
+                }
+            }
+            let owned = Vec::from_iter(clients.iter().flat_map(|client| &client.owned));
+            prop_assert_eq!(owned.len(), BTreeSet::from_iter(&owned).len(), "after step {}", serial);
+        }
+        for _ in 0..3 {
+            story.settle(clients.each_mut());
+            story.pass(SESSION / 2 + SECOND);
+        }
+        let loads = story.settle(clients.each_mut());
+        prop_assert_eq!(loads.iter().sum::<usize>(), story.partitions as usize);
+        prop_assert!(loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1, "{:?}", loads);
+        prop_assert_eq!(story.group.state().0, "Stable");
+    }
+}

@@ -1,0 +1,105 @@
+//! Lets the members of both protocols share a group, as they do during a rolling deployment.
+//!
+//! Holds: while the group has a classic member, the others are granted nothing. A classic generation begins only when
+//! they have released all partitions.
+
+use super::{Group, Identity, Member, Now, TOPICS_MAX, too_many_topics};
+use crate::failure::{Code, Result};
+use crate::groups::consumers::{Assigned, Consumers, Heartbeat, JOINING, Layout, Plan, Targets};
+
+impl Group {
+    pub(in crate::groups) fn consumers(&self) -> &Consumers {
+        &self.consumers
+    }
+
+    /// Whether it has members, and all of them use the consumer protocol.
+    pub(in crate::groups) fn uses_consumer_protocol(&self) -> bool {
+        self.seats.is_empty() && !self.consumers.is_empty()
+    }
+
+    pub(in crate::groups) fn has_classic_member(&self, id: &str) -> bool {
+        self.seats.contains_key(id)
+    }
+
+    /// Whether the coordinator can forget it. A takeover remembers which partitions have no owner elsewhere.
+    pub(in crate::groups) fn is_finished(&self) -> bool {
+        self.is_empty() && !self.consumers.is_taking_over()
+    }
+
+    pub(in crate::groups) fn set_layout(&mut self, layout: impl FnOnce() -> Layout) {
+        self.consumers.set_layout(if self.consumers.is_empty() { Layout::new() } else { layout() });
+    }
+
+    /// Applies a heartbeat of the consumer protocol. Returns a plan if the caller has to compute new targets.
+    pub(in crate::groups) fn hear_consumer(&mut self, beat: Heartbeat<'_>, now: Now) -> Result<Option<Plan>> {
+        if self.has_workers() {
+            return Err(Code::InconsistentProtocol.because(format!(
+                "the group has members of protocol type {:?}: use another `group.id`",
+                self.protocol_type()
+            )));
+        }
+        let topics = beat.resolved.as_ref().map(|resolved| &resolved.topics);
+        if topics.is_some_and(|topics| self.topics.len() + topics.difference(&self.topics).count() > TOPICS_MAX) {
+            return Err(too_many_topics());
+        }
+        let id = beat.id;
+        let before = self.consumers.get(id).map(|consumer| &consumer.member.topics);
+        let changes_topics = topics.is_some_and(|topics| Some(topics) != before);
+        // A static member does not leave when it stops, so its successor would wait for its session to end.
+        let twin = self.twin(id, beat.member.instance.as_deref()).filter(|_| beat.epoch == JOINING);
+        self.expect_consumers(now);
+        let heard = self.consumers.hear(beat, &self.memory, now);
+        if let Some(twin) = twin.filter(|_| heard.is_ok()) {
+            self.leave(&twin, None, now)?;
+        }
+        if changes_topics || heard.is_err() {
+            self.collect_topics();
+        }
+        self.end_joining(now);
+        heard.map(|()| self.consumers.plan(now))
+    }
+
+    fn expect_consumers(&mut self, now: Now) {
+        // A dismissal also ends generation 0.
+        self.consumers.expect_heirs(now.is_taking_over && self.generation == 0, now);
+    }
+
+    /// The answer to a heartbeat, with the targets of its plan if it had one.
+    pub(in crate::groups) fn assign(&mut self, id: &str, targets: Option<Targets>, now: Now) -> Result<Assigned> {
+        if let Some(targets) = targets {
+            self.consumers.install(targets);
+        }
+        self.consumers.is_yielding = !self.seats.is_empty();
+        self.consumers.reconcile(id, now)
+    }
+
+    pub(in crate::groups) fn remove_consumer(&mut self, id: &str, epoch: i32, now: Now) {
+        if self.consumers.get(id).is_some() {
+            self.consumers.leave(id, epoch, now);
+            self.collect_topics();
+            self.end_joining(now);
+        }
+    }
+
+    /// Checks that a commit is from a known member of the consumer protocol. Its partitions are checked one by one.
+    pub(in crate::groups) fn committing_consumers(&mut self, from: Identity<'_>, now: Now) -> Result<&Consumers> {
+        self.expect_consumers(now);
+        self.consumers.is_yielding = !self.seats.is_empty();
+        match self.consumers.get(from.member) {
+            Some(_) => Ok(&self.consumers),
+            // Its next heartbeat shows what it owns.
+            None if self.consumers.adopts() => Err(Code::CoordinatorLoading.into()),
+            None => Err(Code::UnknownMember.into()),
+        }
+    }
+
+    /// Returns how many members of the consumer protocol were removed.
+    pub(super) fn expel_consumers(&mut self, is_expelled: impl Fn(&str, &Member) -> bool, now: Now) -> usize {
+        let count = self.consumers.expel(|id, consumer| is_expelled(id, &consumer.member));
+        if count > 0 {
+            self.collect_topics();
+            self.end_joining(now);
+        }
+        count
+    }
+}
