@@ -4,6 +4,10 @@ Each client has two commands:
 
     write SERVERS TOPIC               writes the lines of its input: a key, a tab, and a value
     read SERVERS TOPIC GROUP COUNT    prints so many records as partition, offset, key and value; commits, and leaves
+
+confluent-kafka and franz-go have a third:
+
+    member SERVERS TOPIC GROUP        reads with `group.protocol=consumer`, and prints what VerifiableConsumer would
 """
 
 import os

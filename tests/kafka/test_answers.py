@@ -1,23 +1,29 @@
 """The answers are those that clients expect: their codes, their timing, their versions and their addresses."""
 
 import json
+import random
 import signal
 import socket
 import struct
 import time
 from contextlib import closing, suppress
+from itertools import count
 from typing import NamedTuple
 
-from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, TopicPartition
+import pytest
+from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, KafkaException, ShareConsumer, TopicPartition
 from confluent_kafka.admin import NewTopic
+from kafka.record.default_records import DefaultRecordBatchBuilder
 
+import wire
 from brokers import Brokers, Topic, numbered, refusal, take
 from cluster import PATIENCE_SECONDS, eventually
 from ports import free_address
-from programs import BUILT, attempt, client, java, output
-from test_retries import connect, produce, text
+from programs import BUILT, attempt, client, output, tool
+from test_retries import connect, pipeline, produce, text
 
-NOT_LEADER, INVALID_PRODUCER_EPOCH = 6, 47
+NOT_LEADER, INVALID_REQUEST, INVALID_PRODUCER_EPOCH = 6, 42, 47
+CREATE_TOPICS = 19
 
 
 class Fetched(NamedTuple):
@@ -91,17 +97,89 @@ def test_a_client_that_needs_version_12_of_fetch_reads(topic):
     assert sorted(int(line.split("\t")[-1]) for line in read.splitlines()) == list(range(30))
 
 
-def test_the_new_consumer_protocol_is_refused(topic):
-    with closing(topic.consumer(settings={"group.protocol": "consumer"})) as consumer:
+def test_a_share_consumer_is_refused(topic):
+    with ShareConsumer(topic.config({"group.id": topic.name})) as consumer:
         consumer.subscribe([topic.name])
-        error = consumer.poll(PATIENCE_SECONDS).error()
-    assert "ConsumerGroupHeartbeat" in error.str()
-    assert "not supported" in error.str()
-    ended = attempt(
-        [*java("Client", {"group.protocol": "consumer"}), "read", topic.cluster.servers, topic.name, "g", "1"]
-    )
-    assert ended.returncode != 0
-    assert "group.protocol=classic" in ended.stderr
+        with pytest.raises(KafkaException, match=r"(?i)not support|unsupported"):
+            eventually(lambda: consumer.poll(1))
+
+
+def test_a_fetch_waits_for_its_minimum_size(topic):
+    written = topic.write(numbered(range(3)))
+    with topic.consumer(settings={"fetch.min.bytes": 1 << 20, "fetch.wait.max.ms": 2_000}) as consumer:
+        began = time.monotonic()
+        consumer.assign(topic.each_partition(0))
+        take(consumer, 1)
+        assert time.monotonic() - began >= 2
+        take(consumer, len(written) - 1)
+
+
+def test_log_dirs_show_the_size_of_a_topic_for_each_replica(topic):
+    topic.write([(str(nth), random.randbytes(10_000)) for nth in range(120)])
+    command = [*tool("LogDirsCommand"), "--bootstrap-server", topic.cluster.servers, "--describe"]
+
+    def sizes():
+        brokers = json.loads(output([*command, "--topic-list", topic.name]).splitlines()[-1])["brokers"]
+        return [sum(it["size"] for folder in broker["logDirs"] for it in folder["partitions"]) for broker in brokers]
+
+    eventually(lambda: [size // 100_000 for size in sizes()] == [12] * 3)
+
+
+def test_the_keyless_records_of_a_batch_are_named(cluster):
+    topic = Topic(cluster, 1)
+    cluster.run("stream", "create", topic.name, "--partitions", "1", "--kafka-setting", "cleanup.policy=compact")
+    builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 20)
+    for nth in range(100):
+        builder.append(nth, 1, b"key" if nth % 10 else None, b"value", [])
+    topics = wire.array(text(topic.name) + wire.array(bytes(4) + wire.blob(bytes(builder.build()))))
+    with wire.Link(cluster.servers.split(",")[0]) as link:
+        answer = link.ask(wire.PRODUCE, 8, struct.pack(">hhi", -1, -1, 20_000), topics)
+    assert wire.array(*(struct.pack(">ih", nth, -1) for nth in range(0, 100, 10))) in answer
+
+
+def test_a_topic_that_is_listed_twice_is_not_created(cluster):
+    topic = Topic(cluster)
+    wanted = text(topic.name) + struct.pack(">ih", 1, -1) + wire.array() + wire.array()
+    with wire.Link(cluster.servers.split(",")[0]) as link:
+        answer = link.ask(CREATE_TOPICS, 2, wire.array(wanted, wanted), struct.pack(">i?", 20_000, False))
+    assert answer[4:].startswith(wire.array(text(topic.name) + struct.pack(">h", INVALID_REQUEST)))
+    assert cluster.attempt("stream", "describe", topic.name).returncode != 0
+
+
+def test_a_commit_keeps_its_leader_epoch_and_a_topic_without_offsets_is_not_listed(topic):
+    with topic.consumer() as consumer:
+        consumer.commit(offsets=[TopicPartition(topic.name, 0, 0, leader_epoch=7)], asynchronous=False)
+        assert consumer.committed([TopicPartition(topic.name, 0)], PATIENCE_SECONDS)[0].leader_epoch == 7
+    admin = topic.admin()
+    coordinator = admin.describe_consumer_groups([topic.name])[topic.name].result().coordinator
+    with wire.Link(f"{coordinator.host}:{coordinator.port}") as link:
+        all_topics = text(topic.name) + struct.pack(">i", -1)
+        assert text(topic.name) in link.ask(wire.OFFSET_FETCH, 2, all_topics)
+        link.ask(wire.OFFSET_DELETE, 0, text(topic.name), wire.array(text(topic.name) + wire.array(bytes(4))))
+        assert link.ask(wire.OFFSET_FETCH, 2, all_topics) == wire.array() + bytes(2)
+
+
+def test_a_producer_that_also_writes_to_the_leaders_of_other_nodes_is_told_to_refresh(cluster):
+    topic = Topic(cluster, 3).create(3)
+    admin = topic.admin()
+
+    def leaders():
+        return {
+            it.leader for it in admin.list_topics(topic.name, PATIENCE_SECONDS).topics[topic.name].partitions.values()
+        }
+
+    cluster.await_all_replicas()
+    eventually(lambda: len(leaders()) > 1)
+    sequences = count()
+    with connect(cluster, min(leaders()) - 1) as connection:
+
+        def codes():
+            [answers] = pipeline(connection, topic, [next(sequences)], partitions=range(3))
+            return {code for code, _ in answers}
+
+        assert codes() == {0}
+        eventually(lambda: codes() == {NOT_LEADER})
+        assert connection.recv(1) == b""
 
 
 def test_a_compacted_topic_needs_keys_and_a_topic_may_use_the_time_of_the_node(cluster):

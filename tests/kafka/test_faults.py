@@ -17,12 +17,13 @@ RECORDS_PER_SECOND = 200
 
 
 class Verifiable:
-    """One of the two tools. It ends with the cluster."""
+    """One of the two tools, or a `command` that prints the same events. It ends with the cluster."""
 
-    def __init__(self, topic, name, *arguments):
+    def __init__(self, topic, name, *arguments, command=None):
         cluster = topic.cluster
         self.file = cluster.folder / f"{name}-{len(cluster.processes)}.jsonl"
-        command = [*tool(name), "--bootstrap-server", cluster.servers, "--topic", topic.name, *map(str, arguments)]
+        target = ["--bootstrap-server", cluster.servers, "--topic", topic.name]
+        command = command or [*tool(name), *target, *map(str, arguments)]
         with self.file.open("w") as printed, self.file.with_suffix(".log").open("w") as log:
             self.process = subprocess.Popen(command, stdout=printed, stderr=log)
         cluster.processes.append(self.process)
@@ -46,8 +47,9 @@ def start_producer(topic):
     return Verifiable(topic, "VerifiableProducer", "--acks", -1, "--command-config", settings, *load)
 
 
-def start_member(topic):
-    return Verifiable(topic, "VerifiableConsumer", "--group-id", topic.name, "--reset-policy", "earliest", "--verbose")
+def start_member(topic, *more):
+    options = ["--group-id", topic.name, "--reset-policy", "earliest", "--verbose", *more]
+    return Verifiable(topic, "VerifiableConsumer", *options)
 
 
 def named(name, events):

@@ -1,4 +1,4 @@
-"""Request versions that are served but not offered."""
+"""Topic IDs, and request versions that are not served."""
 
 import pytest
 

@@ -1,7 +1,11 @@
 """The two clients for Python, with the commands of programs.py after the word confluent-kafka or kafka-python."""
 
+import json
+import signal
 import sys
+import time
 from contextlib import closing
+from threading import Event
 
 import confluent_kafka
 import kafka
@@ -34,6 +38,26 @@ def confluent_read(servers, topic, group, count):
             show(message.partition(), message.offset(), message.key(), message.value())
 
 
+def event(name, **fields):
+    print(json.dumps({"name": name, "timestamp": int(time.time() * 1_000), **fields}), flush=True)
+
+
+def confluent_member(servers, topic, group):
+    def rebalanced(name):
+        return lambda _, places: event(name, partitions=[{"partition": place.partition} for place in places])
+
+    stopped = Event()
+    signal.signal(signal.SIGTERM, lambda *_: stopped.set())
+    settings = {"bootstrap.servers": servers, "group.id": group, "auto.offset.reset": "earliest"}
+    settings |= {"group.protocol": "consumer", "auto.commit.interval.ms": 200}
+    with closing(confluent_kafka.Consumer(settings)) as consumer:
+        consumer.subscribe([topic], rebalanced("partitions_assigned"), rebalanced("partitions_revoked"))
+        while not stopped.is_set():
+            if (it := consumer.poll(0.1)) is not None:
+                assert not it.error(), it.error()
+                event("record_data", partition=it.partition(), offset=it.offset(), value=it.value().decode())
+
+
 def kafka_python_write(servers, topic):
     with closing(kafka.KafkaProducer(bootstrap_servers=servers.split(","))) as producer:
         for sent in [producer.send(topic, value, key) for key, value in records()]:
@@ -49,7 +73,7 @@ def kafka_python_read(servers, topic, group, count):
 
 
 COMMANDS = {
-    "confluent-kafka": {"write": confluent_write, "read": confluent_read},
+    "confluent-kafka": {"write": confluent_write, "read": confluent_read, "member": confluent_member},
     "kafka-python": {"write": kafka_python_write, "read": kafka_python_read},
 }
 

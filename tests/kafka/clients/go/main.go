@@ -42,6 +42,12 @@ func main() {
 		config.Version = version
 		config.ApiVersionsRequest = false
 	}
+	if os.Args[2] == "member" {
+		if err := member(options, os.Args[4], os.Args[5]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	clients := map[string]client{"franz-go": franzGo{options}, "sarama": saramaClient{servers, config}}
 	if err := run(clients[name], os.Args[2], os.Args[4], os.Args[5:]); err != nil {
 		log.Fatal(err)
