@@ -142,6 +142,8 @@ pub struct Features {
     pub has_kafka: bool,
     /// Kafka's clients also delete records and add partitions.
     pub changes_topic: bool,
+    /// Kafka's clients also form a group in the consumer protocol.
+    pub has_kafka_members: bool,
     /// A compacted topic, with Kafka clients of its own.
     pub compaction: Option<CompactionPlan>,
     /// Encryption at rest, with rotations and missing keys.

@@ -31,6 +31,7 @@ pub(super) fn add(feature: Feature, plan: &mut Plan, schedule: &mut Schedule, ra
         Feature::KinesisPuts => plan.features.sdk_producers = random.random_range(1..=2),
         Feature::Kafka => {
             plan.features.has_kafka = true;
+            plan.features.has_kafka_members = true;
             plan.features.changes_topic = random.random();
         }
         Feature::Compaction => add_compaction(plan, schedule, random),

@@ -8,6 +8,7 @@
 mod admin;
 pub mod compacted;
 mod ledger;
+mod members;
 mod readers;
 mod wire;
 mod writers;
@@ -45,6 +46,7 @@ const PARTITIONS: i32 = 6;
 const RAISED_PARTITIONS: [i32; 2] = [7, 10];
 /// Number of the first client, which also seeds its choices.
 const FIRST_CLIENT: u32 = 1_100;
+const MEMBERS: usize = 3;
 const PAUSE_MS_MAX: u64 = 600;
 /// Maximum time after the faults in which all batches must be written, and then the same for reading them.
 const ENDS_WITHIN: Duration = Duration::from_secs(45);
@@ -102,6 +104,12 @@ pub async fn run(world: Arc<World>) {
         }
         for count in RAISED_PARTITIONS {
             actors.spawn(admin::add_partitions(actor(), count, [actor(), actor(), actor()]));
+        }
+    }
+    if world.plan.features.has_kafka_members {
+        let owners = members::Owners::default();
+        for _ in 0..MEMBERS {
+            actors.spawn(members::take_part(actor(), owners.clone()));
         }
     }
     let _ = world.phase.subscribe().wait_for(|phase| *phase != Phase::Load).await.is_ok();

@@ -8,7 +8,7 @@ use thalweg_client::{Client, ListShards, Position, ReadOptions, StreamName};
 use tokio::time::sleep;
 
 use super::ledger::Mark;
-use super::wire::{Connection, Failure, Partition};
+use super::wire::{Connection, Failure, GROUP, Partition};
 use super::{Actor, HEADER, PAUSE_MS_MAX};
 use crate::logs::was_refused;
 
@@ -37,7 +37,7 @@ pub(super) async fn commit(mut actor: Actor, partition: Partition) {
         let known = actor.shared.topic().end(partition.index);
         let offset = if actor.random.random_bool(0.7) { known } else { actor.random.random_range(0..=known) };
         if actor.random.random_bool(0.3) {
-            match actor.call("commit", async |it: &mut Connection| it.commit(partition, offset).await).await {
+            match actor.call("commit", async |it: &mut Connection| it.commit(GROUP, partition, offset).await).await {
                 Ok(()) => last = offset,
                 Err(_) => drop(in_doubt.insert(offset)),
             }

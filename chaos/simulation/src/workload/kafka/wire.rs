@@ -2,6 +2,7 @@
 //!
 //! The messages are written by hand, so that they do not share a mistake with the node's.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -15,9 +16,10 @@ use crate::network::{Dialler, KAFKA_PORT, Wire};
 /// Shorter than the node tries, so that it still works on requests that the client has sent to another node.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 const REQUEST_TIMEOUT_MS: i32 = 10_000;
+const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const FETCH_WAIT_MS: i32 = 500;
 const FETCH_BYTES: i32 = 16 * 1024;
-const GROUP: &str = "billing";
+pub(super) const GROUP: &str = "billing";
 
 /// The key and the version of each request.
 const PRODUCE: [i16; 2] = [0, 3];
@@ -27,6 +29,7 @@ const OFFSET_COMMIT: [i16; 2] = [8, 2];
 const OFFSET_FETCH: [i16; 2] = [9, 2];
 const DELETE_RECORDS: [i16; 2] = [21, 0];
 const CREATE_PARTITIONS: [i16; 2] = [37, 0];
+const CONSUMER_HEARTBEAT: [i16; 2] = [68, 1];
 
 /// The times that stand for the ends of a partition.
 const LATEST: i64 = -1;
@@ -43,9 +46,11 @@ pub(super) enum Failure {
 
 impl Failure {
     pub(super) const OUT_OF_RANGE: Failure = Failure::Code(1);
+    pub(super) const UNKNOWN_MEMBER: Failure = Failure::Code(25);
     pub(super) const INVALID_PARTITIONS: Failure = Failure::Code(37);
     pub(super) const POLICY_VIOLATION: Failure = Failure::Code(44);
     pub(super) const OUT_OF_ORDER: Failure = Failure::Code(45);
+    pub(super) const FENCED_EPOCH: Failure = Failure::Code(110);
 }
 
 impl From<io::Error> for Failure {
@@ -59,6 +64,21 @@ impl From<io::Error> for Failure {
 pub(super) struct Partition {
     pub(super) stream: &'static str,
     pub(super) index: i32,
+}
+
+/// The partitions of each topic ID.
+pub(super) type Assignment = BTreeMap<u128, Vec<i32>>;
+
+/// What a member of the consumer protocol tells its coordinator.
+#[derive(Default)]
+pub(super) struct Heartbeat<'m> {
+    pub(super) group: &'m str,
+    pub(super) member: &'m str,
+    pub(super) topic: &'m str,
+    pub(super) epoch: i32,
+    pub(super) owned: Assignment,
+    /// Whether it leaves out the subscription and the partitions, because they have not changed.
+    pub(super) is_partial: bool,
 }
 
 pub(super) struct Connection(Wire);
@@ -133,9 +153,9 @@ impl Connection {
     }
 
     /// Commits as a consumer that is no member of the group.
-    pub(super) async fn commit(&mut self, partition: Partition, offset: i64) -> Result<(), Failure> {
+    pub(super) async fn commit(&mut self, group: &str, partition: Partition, offset: i64) -> Result<(), Failure> {
         let mut body = BytesMut::new();
-        put_text(&mut body, GROUP);
+        put_text(&mut body, group);
         // No generation, no member, and no retention.
         body.put_i32(-1);
         put_text(&mut body, "");
@@ -158,6 +178,50 @@ impl Connection {
         skip_text(&mut answer);
         // The code of the partition, and that of the whole answer.
         check(&mut answer).and(check(&mut answer)).map(|()| offset)
+    }
+
+    /// The member's new epoch, and its assignment if the answer has one. Each length fits into one byte, in which 0 is null.
+    pub(super) async fn heartbeat(&mut self, beat: &Heartbeat<'_>) -> Result<(i32, Option<Assignment>), Failure> {
+        let compact = |text: &str| [&[text.len() as u8 + 1], text.as_bytes()].concat();
+        // No tagged fields in the header.
+        let mut body = [vec![0], compact(beat.group), compact(beat.member)].concat();
+        body.put_i32(beat.epoch);
+        // No instance and no rack.
+        body.put_bytes(0, 2);
+        if beat.is_partial {
+            body.put_i32(-1);
+            body.put_bytes(0, 4);
+        } else {
+            body.put_i32(REBALANCE_TIMEOUT_MS);
+            // One topic, no pattern and no assignor.
+            body.extend([vec![2], compact(beat.topic), vec![0, 0, beat.owned.len() as u8 + 1]].concat());
+            for (topic, partitions) in &beat.owned {
+                body.put_u128(*topic);
+                body.put_u8(partitions.len() as u8 + 1);
+                partitions.iter().for_each(|partition| body.put_i32(*partition));
+                body.put_u8(0);
+            }
+        }
+        body.put_u8(0);
+        self.send(CONSUMER_HEARTBEAT, &body).await?;
+        // The tagged fields of the header, and the throttle time.
+        let mut answer = self.receive().await?.split_off(1 + 4);
+        check(&mut answer)?;
+        // No message, and no member id.
+        answer.advance(2);
+        let epoch = answer.get_i32();
+        // The interval.
+        answer.advance(4);
+        if answer.get_i8() < 0 {
+            return Ok((epoch, None));
+        }
+        let mut assignment = Assignment::new();
+        for _ in 1..answer.get_u8() {
+            let topic = answer.get_u128();
+            assignment.insert(topic, (1..answer.get_u8()).map(|_| answer.get_i32()).collect());
+            answer.advance(1);
+        }
+        Ok((epoch, Some(assignment)))
     }
 
     /// Deletes the records below an offset, and returns the new start of the partition.

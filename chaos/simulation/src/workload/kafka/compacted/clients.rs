@@ -13,7 +13,7 @@ use thalweg_checker::{KeyedWrite, Scan, ScannedRecord};
 use thalweg_types::ShardId;
 use tokio::time::sleep;
 
-use super::super::wire::{Connection, Failure};
+use super::super::wire::{Connection, Failure, GROUP};
 use super::super::{Actor, HEADER};
 use super::{Table, stream};
 use crate::workload::now_ns;
@@ -61,7 +61,10 @@ pub(super) async fn write(mut actor: Actor, table: Arc<Table>, records_max: usiz
         }
         send(&mut actor, &table, serials.clone()).await;
         while written == 0
-            && actor.call("commit", async |it: &mut Connection| it.commit(partition, COMMITTED).await).await.is_err()
+            && actor
+                .call("commit", async |it: &mut Connection| it.commit(GROUP, partition, COMMITTED).await)
+                .await
+                .is_err()
         {
             actor.pause().await;
         }
