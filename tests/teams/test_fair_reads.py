@@ -29,6 +29,7 @@ PAIRS = [
     (floods.plain_follow, floods.kafka_fetch),
     (floods.kinesis_fan_out, floods.kinesis_get),
     (floods.group_work, floods.kafka_fetch),
+    (floods.native_tail, floods.queue_receive),
 ]
 
 
@@ -37,6 +38,8 @@ def node(tmp_path_factory):
     with closing(Node(tmp_path_factory.mktemp("reads"), memory_mib=1_024)) as node:
         write_backlog(node)
         node.run("stream", "create", "light", "--partitions", "1")
+        for team in "queue_receive", f"pair{len(PAIRS) - 1}":
+            node.run("queue", "create", team, "--stream", BACKLOG, "--from", "oldest")
         yield node
 
 
@@ -97,7 +100,6 @@ def part_of_rate(steps, start):
 
 def test_light_readers_receive_their_records_promptly_beside_a_reader_of_a_backlog(node):
     clients = {"writer": light_writer(node)}
-    node.run("queue", "create", "queue_receive", "--stream", BACKLOG, "--from", "oldest")
     for heavy in READERS:
         team = add_team(node, heavy.__name__)
         clients[team.name, "heavy"] = heavy(Client(team, team.name, 0))

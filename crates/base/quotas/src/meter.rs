@@ -2,7 +2,7 @@
 //!
 //! A request of any size is admitted while its quotas are not in debt, and may leave a debt. A front either refuses the
 //! next request ([`Meter::admit`]) or delays it ([`Meter::pay`]), depending on what its protocol can express.
-//! Readers that are refused still receive [their part](crate::readers) of the rate.
+//! Readers that are refused or delayed still receive [their part](crate::readers) of the rate.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,6 +24,8 @@ const PAGE_SECONDS: f64 = 0.25;
 const RETRY_WINDOW: Duration = Duration::from_millis(100);
 /// How long a caller of [`Meter::wait`] gives the caller before it to charge its bytes.
 const CHARGE_PAUSE: Duration = Duration::from_millis(5);
+/// Bounds how often a waiting reader looks at its credit.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// The quotas of one caller. The default is exempt from all quotas. Cheap to clone.
 #[derive(Clone, Default)]
@@ -128,34 +130,70 @@ impl Meter {
         self.limiters(flow, stream).iter().for_each(|limiter| limiter.rate.lock().refund(bytes));
     }
 
-    /// Waits, behind earlier callers, until the present debt is paid. The caller charges its bytes afterwards.
+    /// Waits, behind earlier callers, until the present debt is paid, or until a reader has credit. The caller charges its
+    /// bytes afterwards.
+    ///
+    /// A reader may then overdraw its credit, so it must not be one that a client can replace, such as a connection.
     pub async fn wait(&self, flow: Flow, stream: &StreamName) {
-        for limiter in self.limiters(flow, stream) {
-            if limiter.queue.try_lock().is_err() || limiter.rate.lock().balance(now()) < 0.0 {
-                let _waiting = Waiting::for_turn(&limiter);
-                let _turn = limiter.queue.lock().await;
-                // Without this condition, the pauses alone would keep a queue of small requests from ever ending.
-                if limiter.rate.lock().is_low(now()) {
-                    sleep(CHARGE_PAUSE).await;
+        let limiters = self.limiters(flow, stream);
+        let in_turn = async {
+            for limiter in &limiters {
+                if limiter.queue.try_lock().is_err() || limiter.rate.lock().balance(now()) < 0.0 {
+                    let _turn = limiter.queue.lock().await;
+                    // Without this condition, the pauses alone would keep a queue of small requests from ever ending.
+                    if limiter.rate.lock().is_low(now()) {
+                        sleep(CHARGE_PAUSE).await;
+                    }
+                    limiter.debt_paid(stream).await;
                 }
-                limiter.debt_paid(stream).await;
             }
+        };
+        let on_credit = async {
+            loop {
+                self.retry_read(stream, 0).await;
+                // The calls of one reader share its credit, so they must not all pass before the first is charged.
+                let _turn = limiters[0].credit_queue.lock().await;
+                if self.check(flow, stream).is_ok() {
+                    sleep(CHARGE_PAUSE).await;
+                    if self.check(flow, stream).is_ok() {
+                        return;
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = in_turn => {}
+            () = on_credit, if flow == Flow::Read => {}
         }
     }
 
-    /// Waits like [`Meter::wait`], and counts the bytes before the next caller's turn. If cancelled, it counts nothing.
+    /// Waits for its turn, or for a reader's credit, and counts the bytes. If cancelled, it counts nothing.
     pub async fn pay(&self, flow: Flow, stream: &StreamName, bytes: usize) {
         let limiters = if bytes == 0 { Vec::new() } else { self.limiters(flow, stream) };
-        let mut turn = None;
-        for limiter in &limiters {
-            // A caller that waits for one stream's quota must not delay its key's use of other streams.
-            drop(turn.take());
-            let _waiting = Waiting::for_turn(limiter);
-            turn = Some(limiter.queue.lock().await);
-            limiter.debt_paid(stream).await;
+        let in_turn = async {
+            let mut turn = None;
+            for limiter in &limiters {
+                // A caller that waits for one stream's quota must not delay its key's use of other streams.
+                drop(turn.take());
+                turn = Some(limiter.queue.lock().await);
+                limiter.debt_paid(stream).await;
+            }
+            limiters.iter().for_each(|limiter| limiter.rate.lock().take(self.reader_of(flow, stream), bytes, now()));
+            drop(turn);
+        };
+        // Turns alone would divide the rate by the size of the pages. Credit alone could starve one call of a reader.
+        tokio::select! {
+            biased;
+            () = in_turn => {}
+            () = self.retry_read(stream, bytes), if flow == Flow::Read => {}
         }
-        limiters.iter().for_each(|limiter| limiter.rate.lock().take(None, bytes, now()));
-        drop(turn);
+    }
+
+    async fn retry_read(&self, stream: &StreamName, bytes: usize) {
+        while let Err(throttle) = self.admit(Flow::Read, stream, bytes) {
+            sleep(throttle.delay.clamp(RETRY_PAUSE_MIN, REPORT_INTERVAL)).await;
+        }
     }
 
     /// How many of the `wanted` bytes one read should return.
@@ -188,22 +226,6 @@ fn hash_of(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
-}
-
-/// Counts a caller in the queue of a limiter until this is dropped.
-struct Waiting<'a>(&'a Limiter);
-
-impl Waiting<'_> {
-    fn for_turn(limiter: &Limiter) -> Waiting<'_> {
-        limiter.rate.lock().readers.waiting += 1;
-        Waiting(limiter)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.rate.lock().readers.waiting -= 1;
-    }
 }
 
 impl Limiter {

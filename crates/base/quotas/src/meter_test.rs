@@ -150,6 +150,35 @@ async fn poll(meter: Meter, page_bytes: usize, pause: Duration, retry: Duration)
     bytes
 }
 
+async fn pay_forever(meter: Meter, page_bytes: usize) {
+    loop {
+        meter.pay(Flow::Read, &name("a-x"), page_bytes).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_waits_for_small_pages_gets_its_part_beside_one_with_many_large_calls() {
+    for charges_afterwards in [false, true] {
+        let (cluster, stream) = (Cluster::of(1), name("a-x"));
+        let large: Vec<_> =
+            (0..8).map(|_| tokio::spawn(pay_forever(cluster.meter(None).for_reader(0), RATE as usize / 4))).collect();
+        let (small, end, mut bytes) = (cluster.meter(None).for_reader(1), Instant::now() + Duration::from_secs(100), 0);
+        while Instant::now() < end {
+            if charges_afterwards {
+                small.wait(Flow::Read, &stream).await;
+                small.charge(Flow::Read, &stream, 2_000);
+            } else {
+                small.pay(Flow::Read, &stream, 2_000).await;
+            }
+            bytes += 2_000;
+        }
+        large.iter().for_each(|call| call.abort());
+        assert!((40 * RATE..60 * RATE).contains(&bytes), "{bytes}");
+        let total = cluster.nodes[0].totals("a", Flow::Read).bytes;
+        assert!((95 * RATE..110 * RATE).contains(&total), "{total}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_reader_that_polls_rarely_gets_its_part_beside_any_other_reader() {
     let (at_once, second, page) = (Duration::from_millis(1), Duration::from_secs(1), 3 * RATE as usize);
@@ -158,10 +187,11 @@ async fn a_reader_that_polls_rarely_gets_its_part_beside_any_other_reader() {
         let reader = |number: u8| cluster.meter(None).for_reader(number);
         let other = reader(0);
         let other = tokio::spawn(async move {
-            while other_waits {
-                other.pay(Flow::Read, &name("a-x"), page).await;
+            if other_waits {
+                pay_forever(other, page).await;
+            } else {
+                poll(other, page, at_once, at_once).await;
             }
-            poll(other, page, at_once, at_once).await
         });
         let (modest, greedy) =
             tokio::join!(poll(reader(1), 100, second, second), poll(reader(2), page, at_once, second));

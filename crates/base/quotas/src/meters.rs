@@ -32,6 +32,8 @@ pub(crate) struct Limiter {
     pub(crate) rate: Mutex<Rate>,
     /// Orders the callers that wait.
     pub(crate) queue: tokio::sync::Mutex<()>,
+    /// Orders the readers that have credit, and are charged after they have read.
+    pub(crate) credit_queue: tokio::sync::Mutex<()>,
 }
 
 /// The limiters of a quota, in the order of [`Flow::ALL`].
@@ -131,7 +133,8 @@ impl Index {
         for quota in catalog.quotas() {
             let new = |flow| {
                 let rate = Mutex::new(Rate::unlimited(now()));
-                Arc::new(Limiter { quota: quota.name.as_str().into(), flow, rate, queue: Default::default() })
+                let (queue, credit_queue) = Default::default();
+                Arc::new(Limiter { quota: quota.name.as_str().into(), flow, rate, queue, credit_queue })
             };
             let limiters = previous.remove(&quota.name).unwrap_or_else(|| Flow::ALL.map(new));
             for limiter in &limiters {

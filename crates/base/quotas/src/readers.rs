@@ -25,8 +25,6 @@ pub(crate) struct ReaderId(pub(crate) u64);
 
 pub(crate) struct Readers {
     known: BTreeMap<ReaderId, Reader>,
-    /// Callers that wait in the quota's queue. They need no credit, but the others leave them their parts.
-    pub(crate) waiting: usize,
     /// The bytes per second that are divided.
     share: f64,
     /// What one reader has earned since the start, and until when.
@@ -44,7 +42,7 @@ struct Reader {
 
 impl Readers {
     pub(crate) fn new(now: Instant) -> Readers {
-        Readers { known: BTreeMap::new(), waiting: 0, share: 0.0, earned: 0.0, earned_until: now }
+        Readers { known: BTreeMap::new(), share: 0.0, earned: 0.0, earned_until: now }
     }
 
     /// Sets the rate from now on, and forgets the readers that have left and owe nothing.
@@ -108,6 +106,6 @@ impl Readers {
 
     /// The bytes per second of each reader.
     fn part(&self) -> f64 {
-        self.share / (self.known.len() + self.waiting).max(1) as f64
+        self.share / self.known.len().max(1) as f64
     }
 }

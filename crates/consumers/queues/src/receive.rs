@@ -46,7 +46,9 @@ impl QueueApi {
         in_range("visibility_ms", request.visibility_ms.unwrap_or(0), 0..=VISIBILITY_MS_MAX)?;
         let request = ReceiveRequest { limit, ..request };
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
-        let response = self.wait_for_records(meter, &request, deadline).await?;
+        // The workers of a queue count as one reader, so that a new connection does not escape the debt of the last.
+        let meter = meter.clone().for_reader(&request.queue);
+        let response = self.wait_for_records(&meter, &request, deadline).await?;
         if !request.dead_letters {
             self.counts.count(&request.queue, |served| {
                 served.received += response.records.len() as u64;
