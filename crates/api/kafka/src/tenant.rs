@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::connection::cpu_turns;
 use crate::read::FetchMemory;
+use crate::wire::unpacking::Caution;
 
 /// The memory of all members of groups, with their subscriptions and assignments.
 const MEMBER_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -31,6 +32,8 @@ pub(crate) struct Shares {
     pub(crate) records: Share,
     pub(crate) fetches: FetchMemory,
     pub(crate) cpu: Share,
+    /// Common to all tenants.
+    pub(crate) unpacking: Caution,
     /// What connections remember of producers and partitions.
     pub(crate) positions: Share,
     pub(crate) members: Share,
@@ -46,6 +49,7 @@ impl Shares {
             records: budget.share(Purpose::PlainRecords).clone(),
             fetches: FetchMemory::new(budget.share(Purpose::Answers)),
             cpu: cpu_turns(),
+            unpacking: Caution::default(),
             positions: budget.pool("kafka_positions", requests.limit_bytes()),
             members: budget.pool("kafka_members", MEMBER_BYTES_MAX),
             groups: budget.pool("kafka_groups", GROUPS_MAX),
@@ -61,6 +65,7 @@ impl Shares {
             records: self.records.for_tenant(tenant),
             fetches: self.fetches.for_tenant(tenant),
             cpu: self.cpu.for_tenant(tenant),
+            unpacking: self.unpacking.clone(),
             positions: self.positions.for_tenant(tenant),
             members: self.members.for_tenant(tenant),
             groups: self.groups.for_tenant(tenant),

@@ -14,6 +14,7 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest, OffsetFetchRequest};
 use thalweg_memory::Share;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, yield_now};
+use tokio::time::Instant;
 
 use super::Session;
 use crate::wire::{ENTRIES_MAX, Request};
@@ -91,6 +92,24 @@ impl Session {
     /// Records work that the size of the current request did not reveal. The next request is expected to be alike.
     pub(crate) fn note_hidden_cost(&self, entries: usize) {
         self.hidden_cost.fetch_max(entries, Ordering::Relaxed);
+    }
+
+    /// Records that a round has expanded by so many entries beyond what its size suggested.
+    pub(crate) fn note_expansion(&self, entries: usize) {
+        self.note_hidden_cost(entries);
+        if entries >= EXPENSIVE_ENTRIES {
+            self.shares.unpacking.raise(Instant::now());
+        }
+    }
+
+    /// Where a round with compressed batches runs, given the runner that its size has earned it.
+    pub(super) fn runner_to_unpack(&mut self, usual: Runner) -> Runner {
+        if self.is_apart || !self.shares.unpacking.is_raised(Instant::now()) {
+            return usual;
+        }
+        let runner = self.runner(EXPENSIVE_ENTRIES);
+        self.is_apart = matches!(runner, Runner::Apart { .. });
+        runner
     }
 
     /// Reserves the memory for [`Session::admit`] if it is free now.

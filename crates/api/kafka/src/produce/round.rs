@@ -79,6 +79,12 @@ pub(crate) struct Round {
     pub(super) ahead: Ahead,
 }
 
+impl Round {
+    pub(crate) fn has_compressed_batch(&self) -> bool {
+        self.lanes.values().flat_map(|lane| &lane.batches).any(|(_, incoming)| incoming.batch.is_compressed())
+    }
+}
+
 impl Session {
     pub(crate) async fn check_round(&mut self, requests: Vec<ProduceRequest>) -> Round {
         let timeout_ms = requests.iter().map(|request| request.timeout_ms).min().unwrap_or(0);
@@ -158,7 +164,7 @@ impl Session {
 
     /// Accounts for what the batches have decompressed to.
     pub(super) fn settle_round(&mut self, round: &mut Round) {
-        self.note_hidden_cost(round.expansion.excess_bytes() / UNPACKED_BYTES_PER_ENTRY);
+        self.note_expansion(round.expansion.excess_bytes() / UNPACKED_BYTES_PER_ENTRY);
         let pause = round.bills.values_mut().filter_map(|bill| self.settle(bill)).max_by_key(|pause| pause.delay);
         self.pause = pause.or(self.pause.take());
     }

@@ -5,12 +5,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::failure::{Code, Result};
 
 const FREE_BYTES: usize = 8 * 1024 * 1024;
 /// Real data rarely shrinks to less than a twentieth.
 const RATIO_MAX: usize = 64;
+const CAUTION_TIME: Duration = Duration::from_secs(60);
 
 /// A sum of bytes. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -52,5 +57,20 @@ impl Expansion {
             "the request decompresses to more than 8 MiB plus {RATIO_MAX} times its size, so this batch was refused: \
              send it again in another request, or lower `batch.size`"
         )))
+    }
+}
+
+/// Whether a node expects compressed batches to expand far. It concerns all connections, because a client could otherwise
+/// send each such batch on a new one. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caution(Arc<Mutex<Option<Instant>>>);
+
+impl Caution {
+    pub(crate) fn raise(&self, now: Instant) {
+        *self.0.lock() = Some(now + CAUTION_TIME);
+    }
+
+    pub(crate) fn is_raised(&self, now: Instant) -> bool {
+        self.0.lock().is_some_and(|until| now < until)
     }
 }
