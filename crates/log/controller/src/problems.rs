@@ -102,6 +102,10 @@ impl Problem {
         if self.0.stream_id.is_some_and(|id| lists(permit, id)) {
             return format!("stream `{}`: {text}", self.0.stream_name);
         }
+        let listed = self.0.affected_streams.iter().filter(|id| lists(permit, **id)).count();
+        if listed < self.0.affected_streams.len() {
+            return format!("{text}. Your access key may see {listed} of these streams");
+        }
         let Some(tenant) = &self.0.tenant else { return text.clone() };
         // A remark may follow the name, such as "(not logged in)".
         match tenant.split(' ').next().unwrap_or_default() {
