@@ -6,6 +6,7 @@
 //! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
 //! newest generation commit. A new coordinator elects no leader of a worker group while the former leader's session may last.
 
+mod member;
 mod mixed;
 mod owners;
 
@@ -15,12 +16,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_memory::{Reservation, Share};
-use thalweg_types::{StreamId, StreamName, UnixMillis};
+use thalweg_types::{StreamId, StreamName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::consumers::{Consumers, LEAVING};
 use crate::failure::{Code, Failure, Result};
+pub(super) use member::Member;
 use owners::Owner;
 pub(super) use owners::Party;
 
@@ -42,8 +44,6 @@ const PROBATION_SESSION: Duration = Duration::from_secs(6);
 const PROOF_OF_LIFE: Duration = Duration::from_secs(1);
 /// How far the generation that an adopted member reports may be ahead of the clock, and still count.
 pub(super) const GENERATION_LEAD_MAX: i32 = 86_400;
-/// What a member takes beside its texts.
-const MEMBER_BYTES: usize = 1024;
 /// The topics of all members together. Each request of a member is authorized for each of them.
 pub(super) const TOPICS_MAX: usize = 20_000;
 
@@ -75,26 +75,6 @@ pub(super) struct Identity<'r> {
     pub(super) member: &'r str,
     pub(super) instance: Option<&'r str>,
     pub(super) generation: i32,
-}
-
-/// A member as it has joined.
-#[derive(Default)]
-pub(super) struct Member {
-    /// The login from which it was last heard.
-    pub(super) owner: Owner,
-    /// The name of a static member, which it keeps when it restarts.
-    pub(super) instance: Option<String>,
-    pub(super) client_id: String,
-    pub(super) host: String,
-    pub(super) joined: UnixMillis,
-    pub(super) session: Duration,
-    pub(super) rebalance: Duration,
-    /// [`CONSUMER`], `connect` or any other name. Empty for an adopted member, like its protocols.
-    pub(super) protocol_type: String,
-    /// The ways to assign partitions that it knows, best first, each with its subscription.
-    pub(super) protocols: Vec<(String, Bytes)>,
-    pub(super) topics: BTreeSet<StreamName>,
-    pub(super) assignment: Bytes,
 }
 
 /// The answer to a join.
@@ -154,27 +134,6 @@ pub(super) struct Group {
     /// See [`Group::act_for`].
     caller: Owner,
     memory: Share,
-}
-
-impl Member {
-    fn bytes(&self) -> usize {
-        self.bytes_with(self.topics.len())
-    }
-
-    /// Its size with so many topics.
-    pub(super) fn bytes_with(&self, topics: usize) -> usize {
-        // The subscriptions are in memory as bytes, and as names here and in the group.
-        let protocols: usize = self.protocols.iter().map(|(name, subscription)| name.len() + subscription.len()).sum();
-        MEMBER_BYTES
-            + self.protocol_type.len()
-            + protocols
-            + 128 * topics
-            + self.instance.as_ref().map_or(0, String::len)
-    }
-
-    pub(super) fn subscription(&self, protocol: &str) -> Option<&Bytes> {
-        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, subscription)| subscription)
-    }
 }
 
 impl Seat {
