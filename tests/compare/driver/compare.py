@@ -23,6 +23,7 @@ import delivery
 import jobs
 import kafka_clients
 import kafka_tools
+import kinesis_api
 import network
 import read_cost
 import restart
@@ -41,7 +42,9 @@ DURABILITIES = {
 FREE_BYTES_MIN = 20e9
 BURST = 10
 # The default size of a turn, for the modes that write a fixed amount.
-MEGABYTES = {"kafka_clients": 1000, "kafka_tools": 200, "read_cost": 500}
+MEGABYTES = {"kafka_clients": 1000, "kafka_tools": 200, "read_cost": 500, "kinesis": 128}
+# The modes whose rows can be chosen.
+ROWS = {"zones": list(LOADS), "kinesis": list(kinesis_api.ROWS)}
 # Servers go on working for a moment after the last acknowledgement.
 SETTLE_SECONDS = 1
 # A JVM compiles its code during the first load, which is not counted.
@@ -85,7 +88,9 @@ def argument_parser() -> argparse.ArgumentParser:
     mode("--kafka-tools", action="store_true", help="measure Thalweg and Kafka as shipped, with Kafka's own tools")
     mode("--read-cost", action="store_true", help="measure the servers' CPU for reading 12 and 480 partitions")
     mode("--zones", action="store_true", help="measure Thalweg and Kafka in three zones, as root: one round of 4 s")
-    add("--rows", type=one_or_more_of(list(LOADS)), metavar=",".join(LOADS), help="the loads of --zones (default: all)")
+    mode("--kinesis", action="store_true", help="measure only Thalweg: its Kinesis API with an AWS SDK, in one round")
+    rows = "; ".join(f"of --{name}: {', '.join(known)}" for name, known in ROWS.items())
+    add("--rows", type=lambda text: text.split(","), metavar="ROW,...", help=f"the loads {rows} (default: all)")
     sizes = ", ".join(f"{size} for --{name.replace('_', '-')}" for name, size in MEGABYTES.items())
     add("--megabytes", type=int, help=f"data of a turn (default: {sizes})")
     mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
@@ -116,11 +121,15 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     """Parses the command line, checks that the options go together, and applies the defaults of the mode."""
     parser = argument_parser()
     durabilities = list(DURABILITIES)
-    if parser.parse_args(words).zones:
-        parser.set_defaults(rounds=1, seconds=4, rows=list(LOADS))
     options = parser.parse_args(words)
-    if options.rows and not options.zones:
-        parser.error("--rows needs --zones")
+    rows = next((known for name, known in ROWS.items() if getattr(options, name)), [])
+    if rows:
+        parser.set_defaults(rounds=1, seconds=4 if options.zones else options.seconds, rows=rows)
+        options = parser.parse_args(words)
+    if not set(options.rows or []) <= set(rows):
+        parser.error(f"--rows accepts {', '.join(rows)}" if rows else "--rows needs --zones or --kinesis")
+    if options.kinesis and (options.results or options.durability != durabilities):
+        parser.error("--kinesis supports neither --results nor --durability")
     if options.zones and (options.results or options.durability != durabilities or not zones.chosen_systems(options)):
         parser.error("--zones measures only thalweg and kafka, and supports neither --results nor --durability")
     if options.all and not options.before:
@@ -129,7 +138,7 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
         parser.error("--before-checkout needs --before, and --clients or --zones")
     default_size = next((size for name, size in MEGABYTES.items() if getattr(options, name)), None)
     options.megabytes = default_size and (options.megabytes or default_size)
-    if options.before and (options.delivery or options.tiering or options.work or default_size):
+    if options.before and (options.delivery or options.tiering or options.work or default_size) and not options.kinesis:
         parser.error("this comparison measures one build; name it with THALWEG_BIN instead of --before")
     if options.kafka_clients:
         if "fsync" not in options.durability:
@@ -238,6 +247,8 @@ def compare_builds(options: argparse.Namespace) -> int:
     builds["now"] = Thalweg()
     if len(list(built(builds.values()))) < len(builds):
         return 2
+    if options.kinesis:
+        return kinesis_api.compare(builds, options, say) if list(built([kinesis_api.Program()])) else 2
     if options.restart:
         return restart.compare(builds, options, say)
     return versions.compare(builds, options, say)
@@ -335,7 +346,8 @@ def report(
 
 def compare_on_loopback(options: argparse.Namespace) -> int:
     """Runs one of the modes that use the real disk. Returns the exit code."""
-    needed = kafka_clients.disk_bytes(options.megabytes) if options.megabytes else FREE_BYTES_MIN
+    is_bounded = options.megabytes and not options.kinesis
+    needed = kafka_clients.disk_bytes(options.megabytes) if is_bounded else FREE_BYTES_MIN
     if shutil.disk_usage(options.dir).free < needed:
         say(f"{options.dir} has less than {needed / 1e9:.0f} GB free; --dir names another folder")
         return 2
@@ -346,7 +358,7 @@ def compare_on_loopback(options: argparse.Namespace) -> int:
     if options.work:
         queues = [each for each in (Thalweg(flags=("--outgoing-hosts", HOST)), Nats()) if each.name in options.only]
         return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2
-    if options.restart or (options.before and not options.all and not options.clients):
+    if options.kinesis or options.restart or (options.before and not options.all and not options.clients):
         return compare_builds(options)
     others = compare_as_shipped if options.kafka_tools or options.read_cost else compare_systems
     return compare_with_kafka_clients(options) if options.kafka_clients else others(options)

@@ -258,10 +258,10 @@ class Thalweg(System):
         """Deletes it."""
         self.run("stream", "delete", stream, "--yes")
 
-    def bench(self, *words: str, launcher: Sequence[str] = ()) -> dict[str, Any]:
+    def bench(self, *words: str, launcher: Sequence[str] = (), record_bytes: int = RECORD_BYTES) -> dict[str, Any]:
         """What `thalweg bench` says about a load."""
         report: dict[str, Any] = json.loads(
-            self.run("bench", *words, "--record-size", str(RECORD_BYTES), "--no-host", "--json", launcher=launcher)
+            self.run("bench", *words, "--record-size", str(record_bytes), "--no-host", "--json", launcher=launcher)
         )
         if report.get("failed_calls"):
             raise RuntimeError(f"{report['failed_calls']} calls failed: {report.get('first_error')}")

@@ -36,6 +36,8 @@ class Options(unittest.TestCase):
             "--kafka-tools --durability os": "default durability",
             "--before old --read-cost": "THALWEG_BIN",
             "--rows far": "needs --zones",
+            "--kinesis --rows far": "accepts replay",
+            "--kinesis --durability os": "supports neither",
             "--zones --only nats": "only thalweg and kafka",
             "--clients --restart 5": "not allowed with",
             "--before old --clients --before-checkout /nowhere": "git worktree add",
