@@ -288,7 +288,7 @@ bench: ## measure a three-node cluster on this machine (ARGS="produce --help", A
 	$(CARGO) build $(LOCKED) --release -p thalweg
 	@.ci/bench $(CARGO_TARGET_DIR)/release/thalweg $(ARGS)
 
-compare: ## measure beside Kafka, NATS and a bare pipeline, in turns (ARGS="--only thalweg,kafka --rounds 1"; THALWEG_BIN=...)
+compare: ## measure beside Kafka and NATS, or the Kinesis API (ARGS="--only thalweg,kafka --rounds 1", ARGS=--kinesis; THALWEG_BIN=...)
 	$(if $(THALWEG_BIN),,$(CARGO) build $(LOCKED) --release -p thalweg)
 	@THALWEG_BIN="$(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/release/thalweg)" python3 -B tests/compare/driver/compare.py $(ARGS)
 

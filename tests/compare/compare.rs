@@ -4,7 +4,7 @@ use client_tests::Program;
 
 const DRIVER: Program = Program {
     folder: "driver",
-    tools: &["python3", "cc"],
+    tools: &["python3"],
     install: "python3 -m venv $OUT/venv && $OUT/venv/bin/pip install -q -r requirements.txt",
     run: "export PATH=$OUT/venv/bin:$PATH; \
           ruff check --no-cache .. && ruff format --no-cache --check .. && mypy --cache-dir $OUT/mypy . ../python && \

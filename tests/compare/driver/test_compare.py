@@ -19,8 +19,8 @@ def names(words: str) -> list[str]:
 
 class Options(unittest.TestCase):
     def test_an_earlier_build_takes_turns_with_the_other_systems(self) -> None:
-        self.assertEqual(names("--only thalweg,bare"), ["thalweg", "bare"])
-        self.assertEqual(names("--before old --all --only thalweg,bare"), ["thalweg", "before", "bare"])
+        self.assertEqual(names("--only thalweg,nats"), ["thalweg", "nats"])
+        self.assertEqual(names("--before old --all --only thalweg,nats"), ["thalweg", "before", "nats"])
         self.assertEqual(names("--before old --clients"), ["thalweg", "before", "kafka"])
 
     def test_no_system_always_follows_the_same_one(self) -> None:

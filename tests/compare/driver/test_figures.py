@@ -24,14 +24,14 @@ class Figures(unittest.TestCase):
         self.assertIsNone(relative(turns, "kafka", lambda each: each.mb_per_s))
 
     def test_the_table_has_medians_and_a_row_for_each_measured_system(self) -> None:
-        bare = replace(turn("bare", 1, 250), disk_bytes_per_byte=None, end_to_end_ms=None)
-        turns = [THALWEG, turn("thalweg", 2, 90), turn("thalweg", 3, 300), bare, turn("kafka", 1, 50, "os")]
-        shown = table(turns, "fsync", {"thalweg": "Thalweg 1", "kafka": "Kafka 4", "bare": "Bare"})
+        nats = replace(turn("nats", 1, 250), disk_bytes_per_byte=None, end_to_end_ms=None)
+        turns = [THALWEG, turn("thalweg", 2, 90), turn("thalweg", 3, 300), nats, turn("kafka", 1, 50, "os")]
+        shown = table(turns, "fsync", {"thalweg": "Thalweg 1", "kafka": "Kafka 4", "nats": "NATS"})
         self.assertEqual(
             shown.splitlines()[2:],
             [
                 "| Thalweg 1 | 100 | 5.0 | 2.00 | 1.0 / 2.0 | 3.0 / 40 |",
-                "| Bare | 250 (2.50×) | 5.0 (1.00×) | – | 1.0 / 2.0 | – |",
+                "| NATS | 250 (2.50×) | 5.0 (1.00×) | – | 1.0 / 2.0 | – |",
             ],
         )
 
