@@ -47,7 +47,7 @@ MEGABYTES = {"kafka_clients": 1000, "kafka_tools": 200, "read_cost": 500, "kines
 ROWS = {"zones": list(LOADS), "kinesis": list(kinesis_api.ROWS)}
 # Servers go on working for a moment after the last acknowledgement.
 SETTLE_SECONDS = 1
-# A JVM compiles its code during the first load, which is not counted.
+# The first round fills caches and files, and is not counted.
 WARM_UP_SECONDS = 2
 
 AnyInstalled = TypeVar("AnyInstalled", bound=Installed)
@@ -106,6 +106,7 @@ def argument_parser() -> argparse.ArgumentParser:
     add("--durability", type=one_or_more_of(durabilities), default=durabilities, metavar=",".join(durabilities))
     add("--rounds", type=int, default=3, help="turns of each system (default: %(default)s)")
     add("--seconds", type=float, default=5, help="measured time of each load (default: %(default)s)")
+    add("--warm-up", type=float, default=180, help="seconds of load for Kafka's JVMs at first (default: %(default)s)")
     add("--rate", type=int, default=1000, help="records a second of the steady load (default: %(default)s)")
     add(
         "--dir",
@@ -225,6 +226,7 @@ def compare(
             ends.callback(system.stop)
             with left_out_if_it_fails(system, running):
                 system.start(Path(folder) / system.name, durability)
+                kafka_clients.warm_up(system, options.warm_up, say)
         for nth, measure in itertools.product(range(options.rounds + 1), measures):
             for system in in_order_of_round(nth, running):
                 with left_out_if_it_fails(system, running):

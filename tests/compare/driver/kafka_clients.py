@@ -1,18 +1,24 @@
 """Kafka's own client for Java, with the same program and settings for the servers of Kafka and of Thalweg."""
 
+import itertools
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from figures import SAME_CLIENT, Turn, relative
 from servers import cpu_seconds
-from systems import RECORD_BYTES, Kafka, System, Thalweg, WithLoadProgram
+from systems import RECORD_BYTES, Kafka, Load, System, Thalweg, WithLoadProgram
 
 WRITING_GOAL = 2
-READING_GOAL = 0.5
+READING_GOAL = 0.8
 # A slower load counts as a hang.
 MB_PER_SECOND_MIN = 2
 # Servers go on working for a moment after the last acknowledgement.
 SETTLE_SECONDS = 1
+# One pass of the warm-up. A JVM compiles a method after thousands of calls, which only small requests reach soon.
+WARM_UP_STEADY = Load(0, 2, records_per_second=1000, burst=1)
+WARM_UP_RECORDS = 100_000
+WARM_UP_READS = 3
 
 
 class ThalwegForKafka(WithLoadProgram, Thalweg):
@@ -27,6 +33,27 @@ class ThalwegForKafka(WithLoadProgram, Thalweg):
 def disk_bytes(megabytes: int) -> float:
     """Three replicas, those of the last turn while they are being deleted, and room to spare."""
     return 8 * megabytes * 1e6
+
+
+def warm_up(system: System, seconds: float, say: Callable[[str], None]) -> None:
+    """Repeats small and large requests, so that the JVMs of the brokers and of the load program compile their code."""
+    if not isinstance(system, Kafka | ThalwegForKafka):
+        return
+    # With Thalweg, only the client is a JVM, and it has far less code than a broker.
+    end = time.monotonic() + (seconds if isinstance(system, Kafka) else seconds / 4)
+    megabytes = WARM_UP_RECORDS * RECORD_BYTES / 1e6
+    for nth in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+        small, large = f"warm-small-{nth}", f"warm-large-{nth}"
+        system.create(small)
+        system.write(small, WARM_UP_STEADY)
+        system.create(large)
+        rates = []
+        for command in ("fill", *["read"] * WARM_UP_READS):
+            answer = system.order(f"{command} {large} {WARM_UP_RECORDS}", megabytes / MB_PER_SECOND_MIN)
+            rates.append(megabytes / answer["seconds"])
+        system.delete(small)
+        system.delete(large)
+        say(f"warming up the JVMs: {system.name}: {rates[0]:.0f} MB/s, read at {rates[-1]:.0f} MB/s")
 
 
 def measure(system: System, run: str, nth: int, _seconds: float, megabytes: int) -> Turn:

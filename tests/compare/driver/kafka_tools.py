@@ -4,7 +4,6 @@ import contextlib
 import json
 import random
 import re
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -13,7 +12,7 @@ from statistics import median
 from clients import Python
 from figures import Turn, relative
 from kafka_clients import MB_PER_SECOND_MIN, SETTLE_SECONDS
-from servers import Processes, ask, cpu_seconds, environment
+from servers import Processes, ask, cpu_seconds
 from systems import GRACE_SECONDS, RECORD_BYTES, Kafka, System, Thalweg, WithLoadProgram
 
 # Takes the place of a durability class: Thalweg syncs every write, and Kafka does not.
@@ -63,16 +62,10 @@ def consume(system: System, backlog: Backlog) -> float:
 
 
 def _run_tool(tool: str, system: System, backlog: Backlog, words: list[str]) -> str:
-    # The tools format their numbers for the locale.
-    command = [*Kafka().java(), "-Duser.language=en", "-Duser.country=US", f"org.apache.kafka.tools.{tool}"]
-    command += ["--bootstrap-server", system.endpoint, "--topic", backlog.topic]
+    assert isinstance(system, WithLoadProgram)
+    command = ["tool", tool, "--bootstrap-server", system.endpoint, "--topic", backlog.topic]
     command += ["--num-records", str(backlog.records), *words]
-    ended = subprocess.run(
-        command, capture_output=True, text=True, env=environment(), check=False, timeout=backlog.seconds_max
-    )
-    if ended.returncode != 0:
-        raise RuntimeError(f"{tool} failed: {(ended.stdout + ended.stderr).strip()[-2000:]}")
-    return ended.stdout
+    return str(system.order(" ".join(command), backlog.seconds_max)["output"])
 
 
 def produced_per_second(output: str, records: int) -> float:

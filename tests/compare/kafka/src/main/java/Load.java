@@ -1,10 +1,14 @@
 import java.io.BufferedReader;
+import java.io.ByteArrayOutputStream;
 import java.io.InputStreamReader;
+import java.io.PrintStream;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
@@ -57,16 +61,35 @@ final class Load {
 
     public static void main(String[] arguments) throws Exception {
         var load = new Load(Integer.parseInt(arguments[0]), Integer.parseInt(arguments[1]), arguments[2]);
+        // Kafka's tools format their numbers for the locale.
+        Locale.setDefault(Locale.US);
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             String answer;
             try {
                 answer = load.run(line.split(" "));
             } catch (ExecutionException | RuntimeException error) {
-                answer = "{\"error\": \"" + error.toString().replaceAll("[\"\\\\\\p{Cntrl}]", " ") + "\"}";
+                answer = jsonField("error", error.toString());
             }
             System.out.println(answer);
         }
+    }
+
+    private static String jsonField(String name, String text) {
+        return "{\"" + name + "\": \"" + text.replaceAll("[\"\\\\\\p{Cntrl}&&[^\\n]]", " ").replace("\n", "\\n") + "\"}";
+    }
+
+    /** Runs one of Kafka's tools in this JVM, which has compiled the clients already. Returns what the tool prints. */
+    private static String runTool(String name, String[] arguments) throws ReflectiveOperationException {
+        var answers = System.out;
+        var output = new ByteArrayOutputStream();
+        System.setOut(new PrintStream(output));
+        try {
+            Class.forName("org.apache.kafka.tools." + name).getMethod("main", String[].class).invoke(null, (Object) arguments);
+        } finally {
+            System.setOut(answers);
+        }
+        return jsonField("output", output.toString());
     }
 
     private String run(String[] words) throws Exception {
@@ -107,6 +130,9 @@ final class Load {
             }
             case "read" -> {
                 return read(topic, Long.parseLong(words[2]));
+            }
+            case "tool" -> {
+                return runTool(words[1], Arrays.copyOfRange(words, 2, words.length));
             }
             default -> throw new IllegalArgumentException("no command: " + words[0]);
         }
@@ -326,8 +352,8 @@ final class Load {
 
         /** The median, and what 99 % do not exceed. */
         synchronized String quantiles() {
-            var sorted = java.util.Arrays.copyOf(millis, count);
-            java.util.Arrays.sort(sorted);
+            var sorted = Arrays.copyOf(millis, count);
+            Arrays.sort(sorted);
             return count == 0 ? "null" : "[" + sorted[count / 2] + ", " + sorted[(int) (count * 99L / 100)] + "]";
         }
     }
