@@ -103,7 +103,7 @@ impl Problem {
             return format!("stream `{}`: {text}", self.0.stream_name);
         }
         let listed = self.0.affected_streams.iter().filter(|id| lists(permit, **id)).count();
-        if listed < self.0.affected_streams.len() {
+        if (1..self.0.affected_streams.len()).contains(&listed) {
             return format!("{text}. Your access key may see {listed} of these streams");
         }
         let Some(tenant) = &self.0.tenant else { return text.clone() };
