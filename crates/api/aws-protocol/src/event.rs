@@ -32,6 +32,11 @@ pub fn initial_response() -> Bytes {
 
 /// An event; `payload` is JSON.
 pub fn event(name: &'static str, payload: &[u8]) -> Bytes {
+    event_of_pieces(name, &[payload])
+}
+
+/// As [`event`], for a payload in several pieces.
+pub fn event_of_pieces(name: &'static str, payload: &[impl AsRef<[u8]>]) -> Bytes {
     frame(&[(":message-type", "event"), (":event-type", name), (":content-type", JSON)], payload)
 }
 
@@ -49,12 +54,13 @@ pub fn exception(error: &ApiError) -> Bytes {
         headers.push((":error-code", error.kind.name()));
         headers.extend(message.map(|message| (":error-message", message)));
     }
-    frame(&headers, payload.as_bytes())
+    frame(&headers, &[payload])
 }
 
-fn frame(headers: &[(&'static str, &str)], payload: &[u8]) -> Bytes {
+fn frame(headers: &[(&'static str, &str)], payload: &[impl AsRef<[u8]>]) -> Bytes {
+    let payload_bytes: usize = payload.iter().map(|piece| piece.as_ref().len()).sum();
     let header_bytes: usize = headers.iter().map(|(name, value)| 1 + name.len() + 1 + 2 + value.len()).sum();
-    let total = PRELUDE_BYTES + header_bytes + payload.len() + CRC_BYTES;
+    let total = PRELUDE_BYTES + header_bytes + payload_bytes + CRC_BYTES;
     let length = |length: usize| u32::try_from(length).expect("a payload is far below 4 GiB");
     let mut out = BytesMut::with_capacity(total);
     out.put_u32(length(total));
@@ -67,7 +73,7 @@ fn frame(headers: &[(&'static str, &str)], payload: &[u8]) -> Bytes {
         out.put_u16(u16::try_from(value.len()).expect("header values are short"));
         out.put_slice(value.as_bytes());
     }
-    out.put_slice(payload);
+    payload.iter().for_each(|piece| out.put_slice(piece.as_ref()));
     out.put_u32(crc(&out));
     out.freeze()
 }

@@ -130,10 +130,12 @@ const DIGITS: usize = 56;
 /// Number of digits that fit into one machine word.
 const WORD_DIGITS: usize = 19;
 
-/// The Kinesis front formats one number for each record that it returns. So this divides machine words,
-/// which is faster than the general division of 256-bit numbers.
-impl fmt::Display for SequenceNumber {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl SequenceNumber {
+    /// The decimal digits in ASCII.
+    ///
+    /// The Kinesis front formats one number for each record that it returns. So this divides machine words,
+    /// which is faster than the general division of 256-bit numbers.
+    pub fn digits(self) -> [u8; DIGITS] {
         let (high, low) = self.0.into_words();
         let mut words = [high as u64, (low >> 64) as u64, low as u64];
         let mut digits = [b'0'; DIGITS];
@@ -143,7 +145,13 @@ impl fmt::Display for SequenceNumber {
             let (text, end) = (buffer.format(rest).as_bytes(), chunk.len());
             chunk[end - text.len()..].copy_from_slice(text);
         }
-        f.pad(std::str::from_utf8(&digits).expect("digits are ASCII"))
+        digits
+    }
+}
+
+impl fmt::Display for SequenceNumber {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(std::str::from_utf8(&self.digits()).expect("digits are ASCII"))
     }
 }
 

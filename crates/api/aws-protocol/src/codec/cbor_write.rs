@@ -7,18 +7,55 @@ use minicbor::data::IanaTag;
 use minicbor::encode::{Encoder, Error};
 use thalweg_types::UnixMillis;
 
+use super::page::PageRecord;
 use crate::{Struct, Value};
 
 type EncodeResult = Result<(), Error<Infallible>>;
 
 pub(super) fn encode(body: &Struct) -> Vec<u8> {
-    let mut out = Encoder::new(Vec::with_capacity(size_hint(body)));
-    structure(&mut out, body).expect("a vector takes all that is written");
+    written(Vec::with_capacity(size_hint(body)), |out| structure(out, body))
+}
+
+pub(super) fn page_opening(record_count: usize, rest: &Struct) -> Vec<u8> {
+    written(Vec::new(), |out| {
+        out.map(1 + rest.members().len() as u64)?.str("Records")?.array(record_count as u64)?.ok()
+    })
+}
+
+pub(super) fn page_records(buffer: Vec<u8>, records: &[PageRecord<'_>]) -> Vec<u8> {
+    written(buffer, |out| records.iter().try_for_each(|record| page_record(out, record)))
+}
+
+pub(super) fn page_closing(rest: &Struct) -> Vec<u8> {
+    written(Vec::with_capacity(size_hint(rest)), |out| members(out, rest))
+}
+
+fn written(buffer: Vec<u8>, write: impl FnOnce(&mut Encoder<Vec<u8>>) -> EncodeResult) -> Vec<u8> {
+    let mut out = Encoder::new(buffer);
+    write(&mut out).expect("a vector takes all that is written");
     out.into_writer()
 }
 
+fn page_record(out: &mut Encoder<Vec<u8>>, record: &PageRecord<'_>) -> EncodeResult {
+    let digits = record.sequence_number.digits();
+    out.map(3 + u64::from(record.partition_key.is_some()) + u64::from(record.is_encrypted))?;
+    out.str("SequenceNumber")?.str(str::from_utf8(&digits).expect("digits are ASCII"))?;
+    value(out.str("ApproximateArrivalTimestamp")?, &Value::Time(record.arrived))?;
+    out.str("Data")?.bytes(record.data)?;
+    if let Some(key) = record.partition_key {
+        out.str("PartitionKey")?.str(key)?;
+    }
+    if record.is_encrypted {
+        out.str("EncryptionType")?.str("KMS")?;
+    }
+    Ok(())
+}
+
 fn structure(out: &mut Encoder<Vec<u8>>, body: &Struct) -> EncodeResult {
-    out.map(body.members().len() as u64)?;
+    members(out.map(body.members().len() as u64)?, body)
+}
+
+fn members(out: &mut Encoder<Vec<u8>>, body: &Struct) -> EncodeResult {
     for (name, inner) in body.members() {
         out.str(name)?;
         value(out, inner)?;

@@ -1,9 +1,8 @@
 //! Writes values as JSON, into one buffer that is large enough from the start.
 
-use std::io::Write;
-
 use thalweg_types::UnixMillis;
 
+use super::page::PageRecord;
 use crate::{Struct, Value};
 
 const NEVER: &str = "a vector takes all that is written";
@@ -16,7 +15,41 @@ pub(super) fn encode(body: &Struct) -> Vec<u8> {
 
 fn structure(out: &mut Vec<u8>, body: &Struct) {
     out.push(b'{');
-    for (at, (name, inner)) in body.members().enumerate() {
+    last_members(out, 0, body);
+}
+
+pub(super) fn page_records(mut buffer: Vec<u8>, earlier_count: usize, records: &[PageRecord<'_>]) -> Vec<u8> {
+    let out = &mut buffer;
+    for (at, record) in (earlier_count..).zip(records) {
+        separate(out, at);
+        out.extend_from_slice(br#"{"SequenceNumber":""#);
+        out.extend_from_slice(&record.sequence_number.digits());
+        out.extend_from_slice(br#"","ApproximateArrivalTimestamp":"#);
+        time(out, record.arrived);
+        out.extend_from_slice(br#","Data":"#);
+        blob(out, record.data);
+        if let Some(key) = record.partition_key {
+            out.extend_from_slice(br#","PartitionKey":"#);
+            text(out, key);
+        }
+        if record.is_encrypted {
+            out.extend_from_slice(br#","EncryptionType":"KMS""#);
+        }
+        out.push(b'}');
+    }
+    buffer
+}
+
+pub(super) fn page_closing(rest: &Struct) -> Vec<u8> {
+    let mut out = Vec::with_capacity(1 + size_hint(rest));
+    out.push(b']');
+    last_members(&mut out, 1, rest);
+    out
+}
+
+/// Ends an object that has so many members already.
+fn last_members(out: &mut Vec<u8>, earlier_count: usize, body: &Struct) {
+    for (at, (name, inner)) in (earlier_count..).zip(body.members()) {
         separate(out, at);
         // Names come from the model and need no escapes.
         quoted(out, name);
@@ -33,7 +66,7 @@ fn value(out: &mut Vec<u8>, value: &Value) {
         Value::Int(number) => serde_json::to_writer(&mut *out, number).expect(NEVER),
         Value::Text(inner) => text(out, inner),
         Value::Blob(bytes) => blob(out, bytes),
-        Value::Time(UnixMillis(ms)) => write!(out, "{}.{:03}", ms / 1000, ms % 1000).expect(NEVER),
+        Value::Time(at) => time(out, *at),
         Value::List(items) => list(out, items),
         Value::Map(pairs) => map(out, pairs),
         Value::Struct(inner) => structure(out, inner),
@@ -80,6 +113,13 @@ fn quoted(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     out.extend_from_slice(text.as_bytes());
     out.push(b'"');
+}
+
+/// Seconds, with three decimals.
+fn time(out: &mut Vec<u8>, UnixMillis(ms): UnixMillis) {
+    serde_json::to_writer(&mut *out, &(ms / 1000)).expect(NEVER);
+    out.push(b'.');
+    out.extend([100, 10, 1].map(|unit| b'0' + (ms / unit % 10) as u8));
 }
 
 fn blob(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -16,6 +16,7 @@ mod cbor_write;
 mod json_read;
 mod json_write;
 mod leaf;
+pub mod page;
 
 use bytes::Bytes;
 
