@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// A read at a node without a replica would count as a failed call in the node's metrics.
-    fn has_replica_at_home(&self, stream: &StreamName, shard: ShardId) -> bool {
+    pub(crate) fn has_replica_at_home(&self, stream: &StreamName, shard: ShardId) -> bool {
         let Some(address) = self.home_address() else { return false };
         self.routing(stream).image().is_some_and(|image| image.has_replica_at(shard, address))
     }
@@ -117,8 +117,7 @@ impl Client {
         let link = self.pool().home()?.link();
         // Pages from memory are ready at once, and the reader must not keep its thread from other tasks.
         tokio::task::yield_now().await;
-        let mut read = Request::new(request(stream, shard, position, ReadOptions { max_bytes, ..Default::default() }));
-        read.extensions_mut().insert(SkipResponseEncoding);
+        let read = without_copies(request(stream, shard, position, ReadOptions { max_bytes, ..Default::default() }));
         let mut records = stub::records(call_channel(link, self.options(), None));
         let page = tokio::time::timeout(READ_TIMEOUT, records.read(read)).await.ok()?.ok()?.into_inner();
         is_part_of_backlog(&page).then_some(page)
@@ -128,4 +127,11 @@ impl Client {
 /// Whether a page has records, and more follow.
 pub(crate) fn is_part_of_backlog(page: &ReadResponse) -> bool {
     !page.batches.is_empty() && page.millis_behind_latest > 0
+}
+
+/// A request for records. If it is routed to the node in this process, the response is neither encoded nor decoded.
+pub(crate) fn without_copies<M>(message: M) -> Request<M> {
+    let mut request = Request::new(message);
+    request.extensions_mut().insert(SkipResponseEncoding);
+    request
 }

@@ -14,6 +14,7 @@ use thalweg_proto::v1;
 use thalweg_types::{Partition, PartitionRange, ShardId, StreamName};
 use tokio::sync::Notify;
 
+use super::home::without_copies;
 use crate::transport::call::ask_line_at;
 use crate::transport::leader_call::{ask_leader, at_leader, shard_of};
 use crate::transport::{stub, version};
@@ -76,7 +77,7 @@ impl PartitionCalls {
                 failed.notify_one();
             }
             let request = request.clone();
-            async move { stub::partitions(line).read_partitions(request).await }
+            async move { stub::partitions(line).read_partitions(without_copies(request)).await }
         });
         let after_failure = async {
             failed.notified().await;
@@ -123,7 +124,7 @@ impl PartitionCalls {
         address: &str,
         request: v1::ReadPartitionsRequest,
     ) -> Result<v1::ReadPartitionsResponse, CallError> {
-        let read = |channel| async move { stub::partitions(channel).read_partitions(request).await };
+        let read = |channel| async move { stub::partitions(channel).read_partitions(without_copies(request)).await };
         let deadline = tokio::time::Instant::now() + self.timeout;
         ask_line_at(&self.client, address, "records", deadline, read).await.map_err(CallError::Refused)
     }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{PageForm, PageRequest, Position, request};
+use crate::fronts::home::without_copies;
 use crate::transport::call::ask_at;
 
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,7 +53,7 @@ impl PageRequest<'_> {
         let limit = self.limit;
         let mut too_large = false;
         let read = async |stub: RecordServiceClient<_>| {
-            let answer = stub.max_decoding_message_size(limit).read(request).await;
+            let answer = stub.max_decoding_message_size(limit).read(without_copies(request)).await;
             too_large = answer.as_ref().is_err_and(is_too_large);
             answer
         };
