@@ -27,7 +27,9 @@ mod rows;
 mod uncompacted;
 mod video;
 
-pub use at_rest::{EncryptedBatches, EncryptionNotice, PageAtRest, WrittenAtRest, encryption_notices};
+pub use at_rest::{
+    BatchAtRest, EncryptionNotice, PageAtRest, ReservedRead, WrittenAtRest, encryption_notices, next_page_at_rest,
+};
 pub use calls_end::CallsEnd;
 pub use cluster_source::ClusterSource;
 pub use cluster_view::ClusterView;

@@ -10,7 +10,7 @@ mod describe_limits;
 mod describe_stream;
 pub(crate) mod encryption;
 mod enhanced_monitoring;
-mod get_records;
+pub(crate) mod get_records;
 mod get_shard_iterator;
 mod list_shards;
 mod list_streams;
@@ -27,7 +27,7 @@ mod tags;
 mod update_shard_count;
 mod update_stream;
 
-use thalweg_aws_protocol::{ApiError, Operation, Struct};
+use thalweg_aws_protocol::{ApiError, Format, Operation, Struct};
 use thalweg_client::RetentionChange;
 
 use crate::Gateway;
@@ -38,6 +38,7 @@ use crate::output::HandlerOutput;
 pub(crate) async fn perform(
     gateway: &Gateway,
     call: &Call,
+    format: Format,
     operation: Operation,
     input: Struct,
 ) -> Result<HandlerOutput, ApiError> {
@@ -47,7 +48,7 @@ pub(crate) async fn perform(
         Operation::PutRecord => put_record::handle(gateway, call, input).await,
         Operation::PutRecords => put_records::handle(gateway, call, input).await,
         Operation::GetShardIterator => get_shard_iterator::handle(gateway, call, input).await,
-        Operation::GetRecords => get_records::handle(gateway, call, input).await,
+        Operation::GetRecords => get_records::handle(gateway, call, format, input).await,
         Operation::SubscribeToShard => subscribe_to_shard::handle(gateway, call, input).await,
 
         Operation::CreateStream => create_stream::handle(gateway, call, &input).await,

@@ -19,10 +19,12 @@ use thalweg_proto::origin::RequestId;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 
+use crate::actions::get_records::RecentSizes;
 use crate::actions::queues::receive::LongPolls;
 use crate::authorization::{signature, tenant};
 use crate::call::Call;
 use crate::cloudwatch::{self, KclReportSink};
+use crate::conversions::page::EncodingTurns;
 use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
 use crate::limits::Limits;
@@ -78,6 +80,8 @@ struct Inner {
     access: Arc<Access>,
     failures: FailureLog,
     ends: ShardEnds,
+    recent_sizes: RecentSizes,
+    encoding_turns: EncodingTurns,
     metrics: Metrics,
     video: OnceLock<video::Activity>,
     calls: Arc<CallCounts>,
@@ -106,6 +110,8 @@ impl Gateway {
             access,
             failures: FailureLog::default(),
             ends,
+            recent_sizes: RecentSizes::default(),
+            encoding_turns: EncodingTurns::default(),
             metrics,
             video: OnceLock::new(),
             calls: Arc::new(CallCounts::new(Gateway::operations())),
@@ -313,6 +319,14 @@ impl Gateway {
 
     pub(crate) fn subscription_life(&self) -> Duration {
         self.subscription_life
+    }
+
+    pub(crate) fn recent_sizes(&self) -> &RecentSizes {
+        &self.inner.recent_sizes
+    }
+
+    pub(crate) fn encoding_turns(&self) -> &EncodingTurns {
+        &self.inner.encoding_turns
     }
 
     pub(crate) fn answers(&self, call: &Call) -> AnswerMemory {

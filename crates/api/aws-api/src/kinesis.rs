@@ -95,7 +95,7 @@ impl Api for KinesisApi {
             }
             (ServiceOperation::Kinesis(operation), input) => {
                 authorize(gateway, call, &input).await?;
-                actions::perform(gateway, call, operation, input).await?
+                actions::perform(gateway, call, self.0.format, operation, input).await?
             }
         };
         Ok(http::respond(self.0.format, Ok(output)))

@@ -14,6 +14,8 @@ pub(crate) enum HandlerOutput {
     Output(Struct),
     /// The output's members, with the memory reserved for them, because they may be large.
     Page(Struct, ReservedMemory),
+    /// The pieces of a body that is encoded already, with the memory reserved for them.
+    Encoded(Vec<Bytes>, ReservedMemory),
     /// Frames of an event stream. The answer ends with the stream.
     Events(BoxStream<'static, Bytes>),
 }

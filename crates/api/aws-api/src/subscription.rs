@@ -22,14 +22,15 @@ use futures::stream::BoxStream;
 use thalweg_access::{Flow, Meter};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Format, Struct, Value, codec, event, texts};
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
-use thalweg_client::internal::{PageAtRest, while_delivering};
-use thalweg_client::{ReadPage, Tail, TailError};
+use thalweg_client::internal::{PageAtRest, next_page_at_rest, while_delivering};
+use thalweg_client::{Tail, TailError};
 use thalweg_types::ShardId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::authorization::permit::Revocation;
-use crate::conversions::{present, read};
+use crate::conversions::page::{self, PageWriter};
+use crate::conversions::present;
 use crate::http::{PIECE_BYTES, STALL_MAX};
 use crate::monitoring::metrics::FollowerState;
 use crate::resources::resource;
@@ -212,7 +213,7 @@ impl Subscription {
         tokio::spawn(async move {
             let send_all = async {
                 while let Some(frame) = tokio::select! {
-                    frame = self.frame_unless(&mut revoked) => frame,
+                    frame = self.frame_unless(&memory, &mut revoked) => frame,
                     // The consumer subscribes again, at another node.
                     true = long_polls.until_stopped() => None,
                 } {
@@ -230,26 +231,26 @@ impl Subscription {
         futures::stream::unfold(taken, |mut taken| async move { Some((taken.recv().await?, taken)) }).boxed()
     }
 
-    async fn frame_unless(&mut self, revoked: &mut Revocation) -> Option<Bytes> {
+    async fn frame_unless(&mut self, memory: &EventMemory, revoked: &mut Revocation) -> Option<Bytes> {
         if matches!(self.next, Next::Hello(_) | Next::Nothing) {
-            return self.frame().await;
+            return self.frame(memory).await;
         }
         tokio::select! {
             biased;
             // A consumer with renewed credentials subscribes again, as after the regular end of a subscription.
             why = revoked => (why.kind != ErrorKind::ServiceUnavailable).then(|| self.end(&why)),
-            frame = self.frame() => frame,
+            frame = self.frame(memory) => frame,
         }
     }
 
-    async fn frame(&mut self) -> Option<Bytes> {
+    async fn frame(&mut self, memory: &EventMemory) -> Option<Bytes> {
         match std::mem::replace(&mut self.next, Next::Page) {
             Next::Hello(first) => {
                 self.next = Next::Event(first);
                 Some(event::initial_response())
             }
-            Next::Event(page) => self.event(*page).await,
-            Next::Unpaid(page) => self.event_when_paid(page).await,
+            Next::Event(page) => self.event(memory, *page).await,
+            Next::Unpaid(page) => self.event_when_paid(memory, page).await,
             // Checked first, because a page that is ready would win against any deadline.
             Next::Page if Instant::now() >= self.ends => None,
             Next::Page => {
@@ -257,7 +258,7 @@ impl Subscription {
                 let (paid, until) = (self.pace.paid, due.unwrap_or(self.ends).min(self.ends));
                 let page = async {
                     tokio::time::sleep_until(paid).await;
-                    PageAtRest::next_of(&mut self.tail).await
+                    next_page_at_rest(&mut self.tail).await
                 };
                 // All futures can be dropped without losing data.
                 let came = tokio::select! {
@@ -269,9 +270,9 @@ impl Subscription {
                 match came {
                     Ok(Ok(Some(Ok(page)))) if self.meter.applies_to(&self.stream.name) => {
                         let paying = paid_page(self.meter.clone(), self.stream.clone(), page);
-                        self.event_when_paid(Box::pin(paying)).await
+                        self.event_when_paid(memory, Box::pin(paying)).await
                     }
-                    Ok(Ok(Some(Ok(page)))) => self.event(page).await,
+                    Ok(Ok(Some(Ok(page)))) => self.event(memory, page).await,
                     // If the stream is deleted, the tail only reports that it was not found.
                     Ok(Ok(Some(Err(error)))) => Some(match self.standing.check() {
                         Ok(()) => self.exception(&error),
@@ -287,12 +288,16 @@ impl Subscription {
     }
 
     /// The event for a page once its quotas allow it, or an empty event if one is due before.
-    async fn event_when_paid(&mut self, mut page: BoxFuture<'static, PageAtRest>) -> Option<Bytes> {
+    async fn event_when_paid(
+        &mut self,
+        memory: &EventMemory,
+        mut page: BoxFuture<'static, PageAtRest>,
+    ) -> Option<Bytes> {
         let until = (self.pace.told + PAUSED_EVERY).min(self.ends);
         let paid = while_delivering(&mut self.tail, tokio::time::timeout_at(until, &mut page)).await;
         match (self.standing.check(), paid) {
             (Err(gone), _) => Some(self.end(&gone)),
-            (Ok(()), Ok(page)) => self.event(page).await,
+            (Ok(()), Ok(page)) => self.event(memory, page).await,
             (Ok(()), Err(_)) if until < self.ends => {
                 self.next = Next::Unpaid(page);
                 // A lag of zero would tell the consumer that it has all records.
@@ -314,9 +319,8 @@ impl Subscription {
         event::event("SubscribeToShardEvent", &codec::encode(Format::Json, &payload))
     }
 
-    async fn event(&mut self, PageAtRest { page, encrypted }: PageAtRest) -> Option<Bytes> {
-        let records = present::records(&self.gateway, &self.stream, &page.records, &encrypted);
-        let payload = Struct::new().with("Records", records);
+    async fn event(&mut self, memory: &EventMemory, page: PageAtRest) -> Option<Bytes> {
+        let payload = Struct::new();
         let payload = match page.end {
             None => payload.with("ContinuationSequenceNumber", page.next_sequence_number().to_string()),
             Some(_) => {
@@ -327,17 +331,22 @@ impl Subscription {
             }
         };
         let payload = payload.with("MillisBehindLatest", page.millis_behind_latest as i64);
-        self.account_for(&page);
-        Some(event::event("SubscribeToShardEvent", &codec::encode(Format::Json, &payload)))
+        let mut writer = PageWriter::new(Format::Json);
+        let records = page::records(&self.gateway, &self.stream, &page, usize::MAX);
+        // Without memory in which to wait, the page becomes a frame at once, for which `send` accounts.
+        let waiting = memory.try_reserve(page.records.iter().map(|read| read.batch.uncompressed_len()).sum());
+        writer.write(waiting.is_some().then(|| self.gateway.encoding_turns()), &records).await;
+        self.account_for(&page, &writer);
+        Some(event::event_of_pieces("SubscribeToShardEvent", &writer.finish(&payload)))
     }
 
     /// Counts a page in the metrics and against the consumer's rate limit.
-    fn account_for(&mut self, page: &ReadPage) {
-        let bytes = read::bytes(&page.records);
+    fn account_for(&mut self, page: &PageAtRest, written: &PageWriter) {
+        let bytes = written.bytes;
         let (stream, shard, counts) = (&self.stream.name, self.shard, self.gateway.counts());
         counts.count(stream, shard, |counts| {
             counts.outgoing_bytes += bytes as u64;
-            counts.outgoing_records += page.records.len() as u64;
+            counts.outgoing_records += written.records as u64;
         });
         let retention_ms = self.stream.retention_ms();
         let lag_ms = page.millis_behind_latest;
@@ -384,7 +393,7 @@ impl Subscription {
 }
 
 async fn paid_page(meter: Meter, stream: Arc<Stream>, next: PageAtRest) -> PageAtRest {
-    meter.pay(Flow::Read, &stream.name, read::bytes(&next.page.records)).await;
+    meter.pay(Flow::Read, &stream.name, page::total_bytes(&next)).await;
     next
 }
 
@@ -427,8 +436,9 @@ async fn give(memory: &EventMemory, pieces: &mpsc::Sender<Bytes>, piece: Bytes, 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use thalweg_client::{ConsumedRecord, Position, TailOptions};
-    use thalweg_types::{SequenceNumber, UnixMillis};
+    use thalweg_client::internal::BatchAtRest;
+    use thalweg_client::{Position, TailOptions};
+    use thalweg_types::{BatchBuilder, Record, SequenceNumber, UnixMillis};
 
     use super::*;
     use crate::testing;
@@ -477,17 +487,12 @@ mod tests {
         let catalog = gateway.catalog();
         let stream = catalog.streams().next().expect("one stream");
         let (shard, arrived) = (ShardId(0), UnixMillis(5_000));
-        let record = ConsumedRecord {
-            shard,
-            sequence_number: SequenceNumber::new(arrived, shard, 1, 0, arrived),
-            arrived,
-            partition_key: "k".to_owned(),
-            explicit_hash_key: None,
-            data: Bytes::from(vec![0; 3 * PIECE_BYTES]),
-        };
-        let (records, end) = (vec![record], None);
-        let page = ReadPage { shard, records, next_index: 2, millis_behind_latest: 0, end, shard_created: arrived };
-        let first = PageAtRest { page, encrypted: Default::default() };
+        let mut builder = BatchBuilder::with_capacity(0);
+        builder.push(&Record::new("k", vec![0; 3 * PIECE_BYTES])).unwrap();
+        let (batch, first) = (builder.finish().unwrap(), SequenceNumber::new(arrived, shard, 1, 0, arrived));
+        let records = vec![BatchAtRest { batch, first, arrived, skip_records: 0, is_encrypted: false }];
+        let first =
+            PageAtRest { shard, records, next_index: 2, millis_behind_latest: 0, end: None, shard_created: arrived };
         let tail = gateway.client().tail(&stream.name, shard, Position::TrimHorizon, TailOptions::default());
         let consumer = stream.consumers["reader"].clone();
         let begun = Subscription::begin(gateway.clone(), stream, shard, consumer, tail, first, Instant::now());

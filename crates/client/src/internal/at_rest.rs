@@ -1,9 +1,9 @@
 //! What is stored encrypted and what is not. The client's released types have no fields for this.
 
 use thalweg_proto::v1;
-use thalweg_types::{SequenceNumber, ShardId, StreamName};
+use thalweg_types::{RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
-use crate::shard::read::{decode, within};
+use crate::shard::read::{decode_batches, within};
 use crate::transport::retry::Idempotency;
 use crate::transport::{stub, version};
 use crate::{
@@ -11,51 +11,66 @@ use crate::{
     TailError,
 };
 
-/// The log indexes of the batches in a page that are stored encrypted, in ascending order.
-#[derive(Clone, Debug, Default)]
-pub struct EncryptedBatches(Vec<u64>);
-
-impl EncryptedBatches {
-    pub(crate) fn of(page: &v1::ReadResponse) -> EncryptedBatches {
-        EncryptedBatches(page.batches.iter().filter(|stored| stored.encrypted).map(|stored| stored.index).collect())
-    }
-
-    /// Whether this record of the page is stored encrypted.
-    pub fn contains(&self, record: SequenceNumber) -> bool {
-        self.0.binary_search(&record.raft_index()).is_ok()
-    }
-}
-
-/// A page, and which of its records are stored encrypted.
+/// A checked batch of a page, for a caller that needs no copy of each record.
 #[derive(Clone, Debug)]
-pub struct PageAtRest {
+pub struct BatchAtRest {
     /// The decrypted records.
-    pub page: ReadPage,
-    /// The batches that the node has decrypted.
-    pub encrypted: EncryptedBatches,
+    pub batch: RecordBatch,
+    /// The number of its first record, even if that is skipped.
+    pub first: SequenceNumber,
+    /// When it arrived.
+    pub arrived: UnixMillis,
+    /// The records at its start that are before the requested position.
+    pub skip_records: usize,
+    /// Whether it is stored encrypted.
+    pub is_encrypted: bool,
 }
 
-impl PageAtRest {
-    /// As [`Client::read_page_within`].
-    pub async fn read_within(
-        client: &Client,
-        stream: &StreamName,
-        shard: ShardId,
-        position: Position,
-        options: ReadOptions,
-        records_max: usize,
-    ) -> Result<Option<PageAtRest>, ReadError> {
-        within::read(client, stream, shard, position, options, records_max).await
-    }
+/// A page whose `records` are whole batches.
+pub type PageAtRest = ReadPage<BatchAtRest>;
 
-    /// As [`Tail::next`] with heartbeats.
-    pub async fn next_of(tail: &mut Tail) -> Option<Result<PageAtRest, TailError>> {
-        let decode_page = |shard, page: v1::ReadResponse, from_index| {
-            let encrypted = EncryptedBatches::of(&page);
-            Ok((decode(shard, page, from_index)?, encrypted))
-        };
-        Some(tail.next_decoded(&decode_page).await?.map(|(page, encrypted)| PageAtRest { page, encrypted }))
+/// A read for a caller that has reserved memory.
+#[derive(Clone, Copy, Debug)]
+pub struct ReservedRead {
+    /// The incarnation of the stream.
+    pub incarnation: StreamId,
+    /// The shard.
+    pub shard: ShardId,
+    /// Where to start.
+    pub position: Position,
+    /// The size of the batches that are wanted. One batch is returned in any case, if it fits into `reserved_bytes`.
+    pub wanted_bytes: u32,
+    /// The page ends with the batch that reaches this number.
+    pub wanted_records: usize,
+    /// The size of the batches that the caller has memory for.
+    pub reserved_bytes: u32,
+    /// Whether an earlier page has shown that records follow. A follower in this process may then return them.
+    pub is_backlog: bool,
+}
+
+impl ReservedRead {
+    /// `None` if the first batch is larger than the reserved memory.
+    pub async fn page(self, client: &Client, stream: &StreamName) -> Result<Option<PageAtRest>, ReadError> {
+        let ReservedRead { incarnation, shard, position, reserved_bytes, .. } = self;
+        let max_bytes = self.wanted_bytes.clamp(1, reserved_bytes.max(1));
+        let decode = |wire| decode_batches(shard, wire, 0, self.wanted_records);
+        if self.is_backlog
+            && client.has_replica_at_home(stream, shard)
+            && let Some(wire) = client.page_at_home(incarnation, shard, position, max_bytes).await
+            && let Ok(page) = within::fitting(wire, reserved_bytes).map(decode).transpose()
+        {
+            return Ok(page);
+        }
+        let options = ReadOptions { incarnation: Some(incarnation), max_bytes, ..ReadOptions::default() };
+        let wire = within::fetch(client, stream, shard, position, options, reserved_bytes).await?;
+        wire.map(decode).transpose().map_err(|what| ReadError::BadAnswer { shard, what })
     }
+}
+
+/// As [`Tail::next`] with heartbeats.
+pub async fn next_page_at_rest(tail: &mut Tail) -> Option<Result<PageAtRest, TailError>> {
+    let decode = |shard, wire, from_index| Ok((decode_batches(shard, wire, from_index, usize::MAX)?, ()));
+    Some(tail.next_decoded(&decode).await?.map(|(page, ())| page))
 }
 
 /// The result of records that were sent together.

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 pub use super::record::ConsumedRecord;
 use crate::client::Client;
-use crate::internal::KeySearch;
+use crate::internal::{BatchAtRest, KeySearch};
 use crate::routing::{Routing, RoutingError};
 use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_at;
@@ -167,26 +167,66 @@ fn decode_up_to<R: From<UserRecord>>(
     from_index: u64,
     records_max: usize,
 ) -> Result<ReadPage<R>, String> {
-    let created = UnixMillis(wire.shard_created_ms);
+    decode_with(shard, wire, from_index, |BatchAtRest { batch, first, arrived, skip_records, .. }, records| {
+        let room = records_max - records.len();
+        records.extend(records_of(&batch, first, arrived).skip(skip_records).take(room).map(R::from));
+        if batch.record_count().saturating_sub(skip_records) > room { Taken::Part } else { Taken::All }
+    })
+}
+
+/// As [`decode`], but it only checks the batches. The page ends with the batch that reaches `wanted_records`.
+pub(crate) fn decode_batches(
+    shard: ShardId,
+    wire: v1::ReadResponse,
+    from_index: u64,
+    wanted_records: usize,
+) -> Result<ReadPage<BatchAtRest>, String> {
+    let mut record_count = 0;
+    decode_with(shard, wire, from_index, |batch, batches| {
+        record_count += batch.batch.record_count().saturating_sub(batch.skip_records);
+        batches.push(batch);
+        if record_count >= wanted_records { Taken::AllAndEnough } else { Taken::All }
+    })
+}
+
+/// How much of a batch a page has taken.
+#[derive(PartialEq, Eq)]
+enum Taken {
+    All,
+    AllAndEnough,
+    Part,
+}
+
+/// Checks one batch after another, for as long as `take` wants more.
+fn decode_with<R>(
+    shard: ShardId,
+    wire: v1::ReadResponse,
+    from_index: u64,
+    mut take: impl FnMut(BatchAtRest, &mut Vec<R>) -> Taken,
+) -> Result<ReadPage<R>, String> {
+    let shard_created = UnixMillis(wire.shard_created_ms);
     let mut records = Vec::new();
+    let mut taken = Taken::All;
     for stored in wire.batches.into_iter().filter(|stored| stored.index >= from_index) {
-        let batch =
-            RecordBatch::parse(stored.batch.clone()).map_err(|error| format!("index {}: {error}", stored.index))?;
-        let arrived = UnixMillis(stored.arrived_ms);
-        let first = SequenceNumber::new(created, shard, stored.index, 0, arrived);
-        for record in records_of(&batch, first, arrived).skip(stored.skip_records as usize) {
-            if records.len() == records_max {
-                let (next_index, millis_behind_latest) = (stored.index, wire.millis_behind_latest.max(1));
-                let end = None;
-                return Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created: created });
+        let index = stored.index;
+        if taken == Taken::All {
+            let batch = RecordBatch::parse(stored.batch).map_err(|error| format!("index {index}: {error}"))?;
+            let arrived = UnixMillis(stored.arrived_ms);
+            let first = SequenceNumber::new(shard_created, shard, index, 0, arrived);
+            let skip_records = stored.skip_records as usize;
+            taken =
+                take(BatchAtRest { batch, first, arrived, skip_records, is_encrypted: stored.encrypted }, &mut records);
+            if taken != Taken::Part {
+                continue;
             }
-            records.push(record.into());
         }
+        let millis_behind_latest = wire.millis_behind_latest.max(1);
+        return Ok(ReadPage { shard, records, next_index: index, millis_behind_latest, end: None, shard_created });
     }
     let end = wire.end.map(|end| end.child_shards.into_iter().map(ShardId).collect());
     let next_index = wire.next_index.max(from_index);
     let millis_behind_latest = wire.millis_behind_latest;
-    Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created: created })
+    Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created })
 }
 
 /// The records of a stored batch, whose first one has the number `first`.
@@ -299,7 +339,9 @@ impl Client {
         options: ReadOptions,
         records_max: usize,
     ) -> Result<Option<ReadPage>, ReadError> {
-        Ok(within::read(self, stream, shard, position, options, records_max).await?.map(|read| read.page))
+        let wire = within::fetch(self, stream, shard, position, options, options.max_bytes).await?;
+        let page = wire.map(|wire| decode_up_to(shard, wire, 0, records_max));
+        page.transpose().map_err(|what| ReadError::BadAnswer { shard, what })
     }
 }
 

@@ -9,14 +9,14 @@ use std::time::Duration;
 use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{FanOutConsumer, FeatureLevel, Shard, Stream};
-use thalweg_client::internal::{PageAtRest, failing_without_key, omitting_records};
+use thalweg_client::internal::{PageAtRest, failing_without_key, next_page_at_rest, omitting_records};
 use thalweg_client::{Position, Subscriber, Tail, TailError, TailOptions};
 use tokio::time::Instant;
 
 use super::get_shard_iterator::RequestedStart;
 use crate::authorization::authorize::revocation;
 use crate::call::Call;
-use crate::conversions::read;
+use crate::conversions::{page, read};
 use crate::output::HandlerOutput;
 use crate::resources::{resource, target};
 use crate::subscription::{EventMemory, Subscription};
@@ -56,7 +56,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     }
     let mut tail = failing_without_key(open(options)).beginning_at_home();
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
-    meter.admit(Flow::Read, &stream.name, read::bytes(&first.page.records)).map_err(over_quota)?;
+    meter.admit(Flow::Read, &stream.name, page::total_bytes(&first)).map_err(over_quota)?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
     Ok(HandlerOutput::Events(
         subscription.with_claim(claim).metered(meter).frames(EventMemory::of(gateway, call), revoked),
@@ -96,7 +96,7 @@ async fn accepted(
     consumer: &FanOutConsumer,
     tail: &mut Tail,
 ) -> Result<PageAtRest, ApiError> {
-    match tokio::time::timeout(ACCEPT_TIMEOUT, PageAtRest::next_of(tail)).await {
+    match tokio::time::timeout(ACCEPT_TIMEOUT, next_page_at_rest(tail)).await {
         Ok(Some(Ok(page))) => Ok(page),
         Ok(Some(Err(TailError::AlreadySubscribed { .. }))) => {
             Err(texts::subscription_active(shard.id, &stream.name, &call.account, &consumer.name))

@@ -1,16 +1,13 @@
-//! Converts streams, shards, consumers and records to structures of the API.
+//! Converts streams, shards and consumers to structures of the API.
 
 use thalweg_aws_protocol::arn::{ConsumerArn, StreamArn};
 use thalweg_aws_protocol::{Struct, Value};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
-use thalweg_client::ConsumedRecord;
-use thalweg_client::internal::EncryptedBatches;
 use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{HashRange, ShardId, StreamName};
 
 use crate::Gateway;
 use crate::actions::encryption;
-use crate::actions::put::NO_PARTITION_KEY;
 use crate::call::Call;
 use crate::conversions::settings;
 
@@ -87,27 +84,6 @@ pub(crate) fn children(stream: &Stream, parent: ShardId) -> Vec<Value> {
             .with("HashKeyRange", hash_range(child.range))
     };
     stream.children_of(parent).into_iter().map(|shard| Value::Struct(child(shard))).collect()
-}
-
-/// The records of a page.
-pub(crate) fn records(
-    gateway: &Gateway,
-    stream: &Stream,
-    records: &[ConsumedRecord],
-    encrypted: &EncryptedBatches,
-) -> Value {
-    let pretends = encryption::pretends(gateway, stream);
-    records.iter().map(|read| record(read, pretends || encrypted.contains(read.sequence_number))).collect()
-}
-
-fn record(record: &ConsumedRecord, is_encrypted: bool) -> Struct {
-    let key = (record.partition_key != NO_PARTITION_KEY).then_some(record.partition_key.as_str());
-    Struct::new()
-        .with("SequenceNumber", record.sequence_number.to_string())
-        .with("ApproximateArrivalTimestamp", record.arrived)
-        .with("Data", record.data.clone())
-        .with_some("PartitionKey", key)
-        .with_some("EncryptionType", is_encrypted.then_some("KMS"))
 }
 
 /// An enhanced fan-out consumer. It is active as soon as it is registered.

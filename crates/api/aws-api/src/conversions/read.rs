@@ -2,7 +2,7 @@
 
 use thalweg_aws_protocol::token::TokenPosition;
 use thalweg_catalog::Shard;
-use thalweg_client::{ConsumedRecord, Position};
+use thalweg_client::Position;
 use thalweg_types::SequenceNumber;
 
 /// The position of a token in a shard.
@@ -16,9 +16,4 @@ pub(crate) fn position(shard: &Shard, position: TokenPosition) -> Position {
             Position::At(SequenceNumber::new(created, shard.id, index, record, created))
         }
     }
-}
-
-/// Total size of the data and partition keys of records.
-pub(crate) fn bytes(records: &[ConsumedRecord]) -> usize {
-    records.iter().map(|record| record.data.len() + record.partition_key.len()).sum()
 }

@@ -14,12 +14,13 @@
 //! [`STALL_MAX`], or not all within [`SENDING_MAX`], its answer is cut. A tenant that keeps another one waiting has
 //! only [`CROWDING_MAX`].
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_memory::{Reservation, Share};
@@ -44,8 +45,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes that are passed to a connection at once.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
-/// Maximum memory for a record besides its data and key: the record as read, its members, and their encoded text.
-const RECORD_BYTES: usize = 1024;
+/// Maximum memory for a record besides its data and key: a reference to it, and the encoded text of its other members.
+const RECORD_BYTES: usize = 300;
 
 /// Limits of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,10 +119,14 @@ impl AnswerMemory {
         Err(ApiError::new(ErrorKind::InternalFailure, "a stored batch exceeds the maximum batch size"))
     }
 
+    /// Whether half of the memory would still be free beside a page of this size.
+    pub(crate) fn is_plentiful(&self, wanted: PageSize) -> bool {
+        self.share.waiting() == 0 && self.share.used_bytes() + wanted.weight() <= self.share.limit_bytes() / 2
+    }
+
     /// The wanted size while memory is plentiful, and otherwise one that the caller can have without waiting.
     fn first_size(&self, wanted: PageSize, least: PageSize) -> PageSize {
-        let used = self.share.used_bytes();
-        if used == 0 || (self.share.waiting() == 0 && used + wanted.weight() <= self.share.limit_bytes() / 2) {
+        if self.share.used_bytes() == 0 || self.is_plentiful(wanted) {
             return wanted;
         }
         let free = self.share.free_bytes();
@@ -176,22 +181,29 @@ impl ReservedMemory {
         self.taken.bytes()
     }
 
-    /// Releases what the page that was read does not need.
-    pub(crate) fn shrink_to(&mut self, size: PageSize) {
-        self.keep(size.weight());
-    }
-
     /// Releases all but this number of bytes.
-    fn keep(&mut self, bytes: usize) {
+    pub(crate) fn keep(&mut self, bytes: usize) {
         self.taken.resize(bytes.min(self.taken.bytes()));
     }
 
+    /// Adds the memory of another part of the same answer.
+    pub(crate) fn merge(&mut self, other: ReservedMemory) {
+        self.taken.merge(other.taken);
+    }
+
     /// The answer as a body that holds the reserved memory.
-    pub(crate) fn body(mut self, answer: Bytes) -> Body {
-        if answer.len() <= PIECE_BYTES {
-            return Body::from(answer);
+    pub(crate) fn body(self, answer: Bytes) -> Body {
+        self.body_of_pieces(vec![answer])
+    }
+
+    /// As [`Self::body`], for an answer in several pieces.
+    pub(crate) fn body_of_pieces(mut self, answer: Vec<Bytes>) -> Body {
+        let bytes = answer.iter().map(Bytes::len).sum();
+        if bytes <= PIECE_BYTES {
+            return Body::from(answer.concat());
         }
-        self.keep(answer.len());
+        self.keep(bytes);
+        let answer = answer.into_iter().map(Piece::new).collect();
         let stall_max = self.stall_max;
         let share = self.taken.share().clone();
         let sending = Arc::new(Mutex::new(Sending { rest: answer, room: Some(self), cut: false }));
@@ -205,27 +217,46 @@ impl ReservedMemory {
 
 /// The part of an answer that was not passed to the connection yet.
 struct Sending {
-    rest: Bytes,
+    rest: VecDeque<Piece>,
     room: Option<ReservedMemory>,
     cut: bool,
 }
 
+struct Piece {
+    rest: Bytes,
+    /// A large piece is sent in copies, so that the connection does not keep all of it in memory.
+    is_large: bool,
+}
+
+impl Piece {
+    fn new(bytes: Bytes) -> Piece {
+        Piece { is_large: bytes.len() > PIECE_BYTES, rest: bytes }
+    }
+}
+
 impl Sending {
     fn give_up(&mut self) {
-        (self.rest, self.room) = (Bytes::new(), None);
+        (self.rest, self.room) = (VecDeque::new(), None);
     }
 
-    /// Copies the next piece, so that a piece does not keep the whole answer in memory.
+    fn left_bytes(&self) -> usize {
+        self.rest.iter().map(|piece| piece.rest.len()).sum()
+    }
+
     fn next(&mut self) -> Option<io::Result<Bytes>> {
         if std::mem::take(&mut self.cut) {
             return Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the client did not read the response in time")));
         }
-        let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
-        self.rest.advance(piece.len());
+        let Piece { rest, is_large } = self.rest.front_mut()?;
+        let next = rest.split_to(rest.len().min(PIECE_BYTES));
+        let next = if *is_large { Bytes::copy_from_slice(&next) } else { next };
+        if rest.is_empty() {
+            self.rest.pop_front();
+        }
         if self.rest.is_empty() {
             self.give_up();
         }
-        (!piece.is_empty()).then_some(Ok(piece))
+        Some(Ok(next))
     }
 }
 
@@ -244,7 +275,7 @@ impl Drop for Pieces {
 
 /// Cuts an answer that is not taken in time.
 async fn watch(sending: Arc<Mutex<Sending>>, share: Share, stall_max: Duration) {
-    let left = || sending.lock().rest.len();
+    let left = || sending.lock().left_bytes();
     let stalled = async {
         loop {
             let before = left();

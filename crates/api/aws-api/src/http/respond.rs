@@ -31,8 +31,11 @@ pub(crate) fn respond(format: Format, answered: Result<HandlerOutput, ApiError>)
         Ok(HandlerOutput::Page(output, room)) => {
             let encoded = Bytes::from(super::compute(room.bytes(), || codec::encode(format, &output)));
             drop(output);
-            let length = HeaderValue::from(encoded.len());
-            let mut response = with_type(format, room.body(encoded));
+            respond(format, Ok(HandlerOutput::Encoded(vec![encoded], room)))
+        }
+        Ok(HandlerOutput::Encoded(pieces, room)) => {
+            let length = HeaderValue::from(pieces.iter().map(Bytes::len).sum::<usize>());
+            let mut response = with_type(format, room.body_of_pieces(pieces));
             response.headers_mut().insert(CONTENT_LENGTH, length);
             response
         }

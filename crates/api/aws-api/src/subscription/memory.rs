@@ -29,6 +29,11 @@ impl EventMemory {
         Some(self.sending.reserve(bytes).await)
     }
 
+    /// Memory for a page that waits for its turn to be encoded, if it is free now.
+    pub(super) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+        self.sending.try_reserve(bytes).filter(|_| !self.is_full())
+    }
+
     /// Whether events that subscribers do not take may soon delay others.
     pub(super) fn is_full(&self) -> bool {
         self.sending.waiting() > 0 || self.sending.used_bytes() > self.sending.limit_bytes() / 2

@@ -1,23 +1,23 @@
 //! Reads a page for a caller that has reserved memory for it.
 
+use thalweg_proto::v1::ReadResponse;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{ShardId, StreamName};
 
-use super::{PageForm, PageRequest, Position, ReadError, ReadOptions, decode_up_to};
+use super::{PageForm, PageRequest, Position, ReadError, ReadOptions};
 use crate::client::Client;
-use crate::internal::{EncryptedBatches, PageAtRest};
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 
-/// See [`Client::read_page_within`].
-pub(crate) async fn read(
+/// `None` if the first batch is larger than `reserved_bytes`, which must be at least the page size in `options`.
+pub(crate) async fn fetch(
     client: &Client,
     stream: &StreamName,
     shard: ShardId,
     position: Position,
     options: ReadOptions,
-    records_max: usize,
-) -> Result<Option<PageAtRest>, ReadError> {
-    let (routing, limit) = (client.routing(stream), message_bytes(options.max_bytes));
+    reserved_bytes: u32,
+) -> Result<Option<ReadResponse>, ReadError> {
+    let (routing, limit) = (client.routing(stream), message_bytes(reserved_bytes));
     let wanted = PageRequest {
         client,
         routing: &routing,
@@ -29,13 +29,12 @@ pub(crate) async fn read(
         has_reserved: true,
         form: PageForm::default(),
     };
-    let Some(wire) = wanted.fetch().await? else { return Ok(None) };
-    if wire.batches.first().is_some_and(|first| uncompressed_len(&first.batch) > options.max_bytes as usize) {
-        return Ok(None);
-    }
-    let encrypted = EncryptedBatches::of(&wire);
-    let page = decode_up_to(shard, wire, 0, records_max);
-    page.map(|page| Some(PageAtRest { page, encrypted })).map_err(|what| ReadError::BadAnswer { shard, what })
+    Ok(wanted.fetch().await?.and_then(|wire| fitting(wire, reserved_bytes)))
+}
+
+/// The page, unless its first batch would not fit once it is decompressed.
+pub(crate) fn fitting(wire: ReadResponse, reserved_bytes: u32) -> Option<ReadResponse> {
+    wire.batches.first().is_none_or(|first| uncompressed_len(&first.batch) <= reserved_bytes as usize).then_some(wire)
 }
 
 /// The largest answer with `batch_bytes` of batches. The fields around a batch take less than half of the

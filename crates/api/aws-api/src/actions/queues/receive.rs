@@ -151,7 +151,8 @@ async fn give_back(gateway: &Gateway, call: &Call, queue: &Found, receipts: Vec<
 fn size(received: &[ReceivedRecord]) -> PageSize {
     let records = received.iter().flat_map(|received| &received.records);
     let bytes: usize = records.map(|record| record.data.len() + record.partition_key.len()).sum();
-    PageSize { bytes: u32::try_from(bytes).unwrap_or(u32::MAX), records: received.len() }
+    // These records also become structures, which makes each count several times.
+    PageSize { bytes: u32::try_from(bytes).unwrap_or(u32::MAX), records: 4 * received.len() }
 }
 
 fn answer(received: Vec<ReceivedRecord>) -> Struct {
