@@ -31,6 +31,8 @@ struct Saved {
     stream: Arc<Stream>,
     /// They can change without a change of the stream.
     kms_keys: BTreeMap<KeyName, KmsKey>,
+    /// It decides which fields the definition has.
+    level: FeatureLevel,
     sha256: String,
 }
 
@@ -39,7 +41,9 @@ impl Definitions {
     fn unsaved(&self, catalog: &Catalog, stream: &Arc<Stream>) -> Option<EncodedDefinition> {
         let tiering = catalog.tiering().filter(|_| catalog.feature_level() >= FeatureLevel::OWNERSHIP)?;
         let mut all = self.0.lock();
-        let saved = all.get_mut(&stream.id).filter(|saved| saved.generation == tiering.generation);
+        let is_current =
+            |saved: &Saved| saved.generation == tiering.generation && saved.level == catalog.feature_level();
+        let saved = all.get_mut(&stream.id).filter(|saved| is_current(saved));
         let kms_keys = catalog.kms_keys_of(stream);
         if saved.as_ref().is_some_and(|saved| Arc::ptr_eq(&saved.stream, stream) && saved.kms_keys == kms_keys) {
             return None;
@@ -61,7 +65,10 @@ impl Definitions {
         storage.objects.save_definition(&encoded).await?;
         let generation = catalog.tiering().map_or(0, |tiering| tiering.generation);
         let kms_keys = catalog.kms_keys_of(stream);
-        self.0.lock().insert(id, Saved { generation, stream: stream.clone(), kms_keys, sha256: encoded.file.sha256 });
+        let level = catalog.feature_level();
+        self.0
+            .lock()
+            .insert(id, Saved { generation, stream: stream.clone(), kms_keys, level, sha256: encoded.file.sha256 });
         Ok(())
     }
 
