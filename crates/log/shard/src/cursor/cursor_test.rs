@@ -29,7 +29,11 @@ pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
     let commit = || {
         (
             0u16..3,
-            (any::<u64>(), "[aé]{0,3}").prop_map(|(offset, metadata)| Commit { offset, metadata, leader_epoch: None }),
+            (any::<u64>(), "[aé]{0,3}", any::<Option<u32>>()).prop_map(|(offset, metadata, leader_epoch)| Commit {
+                offset,
+                metadata,
+                leader_epoch,
+            }),
         )
     };
     prop_oneof![
