@@ -142,6 +142,15 @@ def test_a_rolling_deployment_to_the_protocol_and_back_reads_each_record_once(to
     assert sorted(members.read) == sorted(written)
 
 
+def test_a_classic_member_takes_only_its_own_topics(topic):
+    other = Topic(topic.cluster, 2).create()
+    with Members(topic) as members:
+        members.add(NEW)
+        members.add({}, other.name)
+        members.await_shares(12, 2)
+        members.await_records(topic.write(numbered(range(20))))
+
+
 def test_a_static_member_returns_to_its_partitions(topic):
     static = NEW | {"group.instance.id": "pod-0", "group.remote.assignor": "range"}
     with Members(topic) as members:
@@ -196,6 +205,45 @@ def test_a_pattern_matches_only_readable_topics_and_other_teams_stay_out(tmp_pat
                 take(stranger, 1)
             cluster.run("admin", "access-key", "delete", team.key[0], "--yes")
             eventually(lambda: not cluster.run("group", "describe", team.topic.name, team.topic.name)[0]["members"])
+
+
+def polled_assignment(member):
+    """The member's topics. Fetches of a topic that it may no longer read fail until its next heartbeat."""
+    errors = [message.error() for message in member.consume(100, 0.1)]
+    assert {error.name() for error in errors} <= {"TOPIC_AUTHORIZATION_FAILED"}
+    return {place.topic for place in member.assignment()}
+
+
+def test_a_key_that_loses_one_topic_of_its_pattern_keeps_reading_the_other(tmp_path):
+    with closing(Brokers(tmp_path, 1, KEY)) as cluster:
+        team = Team(cluster)
+        kept, lost = team.topic, Topic(cluster, 2, f"{team.topic.name}-eu").create()
+
+        def allow(*topics):
+            cluster.run("admin", "access-key", "update", team.key[0], "--streams", ",".join(it.name for it in topics))
+
+        with Members(kept) as members:
+            member = members.add(NEW, "^.*")
+            for _ in range(3):
+                allow(kept, lost)
+                members.await_shares(kept.partitions + lost.partitions)
+                allow(kept)
+                eventually(lambda: polled_assignment(member) == {kept.name})
+            members.await_records(kept.write(numbered(range(3))))
+
+
+@pytest.mark.parametrize("name", ["confluent-kafka", "franz-go", "java"])
+def test_a_member_that_a_seek_has_dismissed_reads_again_before_its_session_could_end(cluster, name):
+    topic = Topic(cluster, 2).create(1)
+    member = start(name, topic)
+    topic.write(numbered(range(6)))
+    eventually(lambda: topic.committed() == topic.ends())
+    before = [it.member_id for it in described(topic).members]
+    cluster.run("group", "seek", topic.name, topic.name, "--to", "trim-horizon", "--yes")
+    eventually(lambda: member.count(READ) >= 12)
+    # With a new id, it would have had to wait for the end of its former session.
+    assert [it.member_id for it in described(topic).members] == before
+    member.stop()
 
 
 @pytest.mark.parametrize("name", ["franz-go", "java"])

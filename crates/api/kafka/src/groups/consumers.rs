@@ -98,7 +98,8 @@ enum Presence {
     Active,
     /// A static member has left, and its target waits for its successor.
     Restarting,
-    /// It may not commit, and keeps its partitions from others until it has learned of its removal.
+    /// It may not commit. It keeps its partitions from others until it joins again, because a client hears of its removal
+    /// in the background, while its application may still be reading.
     Dismissed,
 }
 
@@ -131,8 +132,8 @@ pub(super) struct Consumers {
     epoch: i32,
     is_outdated: bool,
     planning_since: Option<Instant>,
-    /// Whether the group has classic members. They own all partitions, once these members have released them.
-    pub(super) is_yielding: bool,
+    /// The topics of classic members. They own all partitions of these, once these members have released them.
+    yielded: BTreeSet<StreamId>,
     /// Whether classic members have received the partitions from this coordinator.
     has_yielded: bool,
     takeover: Option<Takeover>,
@@ -144,8 +145,8 @@ impl Consumer {
         self.grants.iter().filter(|(_, grant)| grant.withdrawn.is_none()).map(|(partition, _)| *partition)
     }
 
-    fn is_reconciled(&self) -> bool {
-        self.grants.keys().eq(&self.target) && self.grants.values().all(|it| it.is_confirmed && it.withdrawn.is_none())
+    fn has_reached(&self, target: &[TopicPartition]) -> bool {
+        self.grants.keys().eq(target) && self.grants.values().all(|it| it.is_confirmed && it.withdrawn.is_none())
     }
 
     fn streams(&self, layout: &Layout) -> BTreeSet<StreamId> {
@@ -185,8 +186,14 @@ impl Consumers {
         self.members.get(id)
     }
 
-    pub(super) fn owns_partitions(&self) -> bool {
-        !self.taken.is_empty()
+    /// Leaves the topics for which `is_classic` holds to the classic members, and takes back all others.
+    pub(super) fn yield_topics(&mut self, is_classic: impl Fn(&StreamName) -> bool) {
+        self.yielded = self.layout.iter().filter(|(topic, _)| is_classic(topic)).map(|(_, (id, _))| *id).collect();
+    }
+
+    /// Whether no member here has a partition of the yielded topics.
+    pub(super) fn has_released(&self) -> bool {
+        self.yielded.iter().all(|id| self.taken.range((*id, 0)..=(*id, Partition::MAX)).next().is_none())
     }
 
     pub(super) fn epoch(&self) -> i32 {
@@ -195,7 +202,8 @@ impl Consumers {
 
     /// Its state in Kafka's words.
     pub(super) fn state(&self) -> &'static str {
-        let is_settled = |member: &Consumer| member.presence == Presence::Restarting || member.is_reconciled();
+        let is_settled =
+            |member: &Consumer| member.presence == Presence::Restarting || member.has_reached(&member.target);
         match self.is_outdated {
             true => "Assigning",
             false if self.members.values().all(is_settled) => "Stable",
@@ -221,10 +229,11 @@ impl Consumers {
     /// Applies a heartbeat whose epoch is not negative. [`Consumers::reconcile`] then gives the answer.
     pub(super) fn hear(&mut self, mut beat: Heartbeat<'_>, share: &Share, now: Now) -> Result<()> {
         if self.members.get(beat.id).is_some_and(|known| known.presence == Presence::Dismissed) {
-            self.remove(beat.id);
+            // After this error, unlike `UnknownMember`, every client joins again with the same id.
             if beat.epoch != JOINING {
-                return Err(Code::UnknownMember.into());
+                return Err(Code::FencedEpoch.into());
             }
+            self.remove(beat.id);
         }
         let is_new = match self.members.get(beat.id) {
             Some(known) if beat.epoch > known.epoch => return Err(Code::FencedEpoch.into()),
@@ -369,10 +378,11 @@ impl Consumers {
     pub(super) fn reconcile(&mut self, id: &str, now: Now) -> Result<Assigned> {
         let consumer =
             self.members.get_mut(id).filter(|it| it.presence == Presence::Active).ok_or(Code::UnknownMember)?;
-        let next_epoch = consumer.epoch.saturating_add(1).max(now.generation);
-        let target = if self.is_yielding { &[][..] } else { &consumer.target };
+        // Above the epochs of all earlier owners, so that a new coordinator can tell which claim is the latest.
+        let next_epoch = self.epoch.max(consumer.epoch).saturating_add(1).max(now.generation);
+        let target = Vec::from_iter(consumer.target.iter().filter(|it| !self.yielded.contains(&it.0)).copied());
         // Until the other members have arrived, the target would move partitions that later return.
-        let is_gathering = !self.is_yielding && self.takeover.as_ref().is_some_and(|it| it.is_gathering(now));
+        let is_gathering = self.yielded.is_empty() && self.takeover.as_ref().is_some_and(|it| it.is_gathering(now));
         let owes = !is_gathering && consumer.grants.keys().any(|partition| target.binary_search(partition).is_err());
         let mut has_changed = false;
         if owes {
@@ -401,7 +411,7 @@ impl Consumers {
             consumer.epoch = next_epoch;
             self.epoch = self.epoch.max(next_epoch);
         }
-        let is_waiting = !self.is_yielding && (self.planning_since.is_some() || !consumer.is_reconciled());
+        let is_waiting = self.planning_since.is_some() || !consumer.has_reached(&target);
         Ok(Assigned {
             epoch: consumer.epoch,
             interval: if is_waiting { WAITING_INTERVAL } else { HEARTBEAT_INTERVAL },
@@ -424,13 +434,18 @@ impl Consumers {
 
     /// Accepts any epoch from the grant on (KIP-1251), because a commit can cross the answer that raises the epoch.
     pub(super) fn may_commit(&self, id: &str, epoch: i32, partition: TopicPartition) -> Result<()> {
+        if let Some(takeover) = self.takeover.as_ref().filter(|it| it.adopts() && !self.members.contains_key(id)) {
+            // Its next heartbeat shows what it owns. librdkafka would pass a refusal on to its application.
+            return if takeover.knows(partition) { Err(Code::CoordinatorLoading.into()) } else { Ok(()) };
+        }
         let consumer = self.members.get(id).filter(|it| it.presence == Presence::Active).ok_or(Code::UnknownMember)?;
         let is_allowed = match consumer.grants.get(&partition) {
             Some(grant) => (grant.since..=consumer.epoch).contains(&epoch),
             // As in Kafka, an application may set the offset of a partition that no member reads.
             None => {
                 let may_have_owner = self.takeover.as_ref().is_some_and(|takeover| takeover.may_be_owned(partition));
-                epoch == consumer.epoch && !self.is_yielding && !self.taken.contains(&partition) && !may_have_owner
+                let is_free = !self.yielded.contains(&partition.0) && !self.taken.contains(&partition);
+                epoch == consumer.epoch && is_free && !may_have_owner
             }
         };
         if is_allowed { Ok(()) } else { Err(Code::StaleEpoch.into()) }

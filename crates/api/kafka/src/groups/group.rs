@@ -525,7 +525,7 @@ impl Group {
     /// Begins the next generation if all members have joined.
     fn end_joining(&mut self, now: Now) {
         let is_due = matches!(self.phase, Phase::Joining { not_before, .. } if now.at >= not_before)
-            && !self.consumers.owns_partitions();
+            && self.have_consumers_released(now);
         let Some(first) =
             self.seats.keys().next().filter(|_| is_due && self.seats.values().all(|seat| seat.waiting.is_some()))
         else {

@@ -74,11 +74,18 @@ impl Kafka {
     async fn consumer_denial(&self, caller: &Caller, group: &str, topics: &BTreeSet<StreamName>) -> Option<String> {
         for topic in topics {
             consume_budget().await;
-            if let Some(why) = self.read_denial(caller, Some(topic)) {
+            if let Some(why) = self.group_denial(caller, group, topic) {
                 return Some(why);
             }
         }
         self.parts.access.authorize_group(caller, group).err().map(|denied| denied.to_string())
+    }
+
+    /// Why a topic of a group keeps a caller out of the group. A topic that only the caller's own patterns have matched does
+    /// not: their next heartbeats drop it, and clients treat a refusal as final.
+    pub(super) fn group_denial(&self, caller: &Caller, group: &str, topic: &StreamName) -> Option<String> {
+        let is_only_matched = || self.with_group(group, |group, _| Ok(group.is_only_matched_by(&caller.key, topic)));
+        self.read_denial(caller, Some(topic)).filter(|_| !is_only_matched().unwrap_or(false))
     }
 
     /// Removes members of a group, and logs the reason.

@@ -100,7 +100,11 @@ impl Session {
     pub(super) fn in_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
         self.permit_group(name)?;
         check_name(name)?;
-        self.in_group_if(name, |topic| self.permit(Code::GroupDenied, READ_RECORDS, Some(topic)), step)
+        let permit = |topic: &StreamName| match self.caller() {
+            Ok(Some(caller)) if self.front.group_denial(caller, name, topic).is_none() => Ok(()),
+            _ => self.permit(Code::GroupDenied, READ_RECORDS, Some(topic)),
+        };
+        self.in_group_if(name, permit, step)
     }
 
     /// Runs a step of a group if all topics of its members pass `permit`.

@@ -125,13 +125,13 @@ impl Story {
         consumers.and_then(|it| it.may_commit(&client.id, epoch, partition)).map_err(|failure| failure.code)
     }
 
-    fn join_classic(&mut self) -> oneshot::Receiver<Result<Joined>> {
+    fn join_classic(&mut self, topic: StreamName) -> oneshot::Receiver<Result<Joined>> {
         let member = Member {
             session: SESSION,
             rebalance: REBALANCE,
             protocol_type: CONSUMER.to_owned(),
             protocols: vec![("range".to_owned(), Bytes::new())],
-            topics: [topic()].into(),
+            topics: [topic].into(),
             ..Member::default()
         };
         self.group.join("classic", member, false, self.now).unwrap()
@@ -206,8 +206,9 @@ fn a_new_coordinator_adopts_members_with_their_partitions() {
     let before = [a.owned.clone(), b.owned.clone()];
     story.change_coordinator();
     let own = *a.owned.first().unwrap();
-    assert_eq!(story.commit(&a, a.epoch, own), Err(Code::CoordinatorLoading));
+    assert_eq!(story.commit(&a, a.epoch, own), Ok(()));
     assert_eq!(story.settle([&mut a]), [3]);
+    assert_eq!(story.commit(&b, b.epoch, own), Err(Code::CoordinatorLoading));
     assert_eq!(story.commit(&a, a.epoch, own), Ok(()));
     story.pass(SESSION - SECOND);
     story.settle([&mut a, &mut b]);
@@ -231,7 +232,15 @@ fn unclaimed_partitions_are_withheld_for_a_session_and_claimed_ones_are_not() {
 #[test]
 fn of_two_claims_the_higher_epoch_wins_in_either_order() {
     for is_stale_first in [true, false] {
-        let (mut story, mut a, mut stale) = pair();
+        let mut story = Story::new(6);
+        let [mut a, mut stale] = ["a", "b"].map(Client::named);
+        story.settle([&mut a]);
+        // Each join raises the epoch of the next, however little time passes.
+        for _ in 0..100 {
+            story.beat(&mut Client::named("passing"));
+            story.group.remove_consumer("passing", LEAVING, story.now);
+        }
+        assert_eq!(story.settle([&mut a, &mut stale]), [3, 3]);
         story.group.remove_consumer("b", LEAVING, story.now);
         story.pass(10 * SECOND);
         story.settle([&mut a]);
@@ -245,20 +254,22 @@ fn of_two_claims_the_higher_epoch_wins_in_either_order() {
 }
 
 #[test]
-fn a_dismissed_member_cannot_commit_and_keeps_its_partitions_until_it_knows() {
+fn a_dismissed_member_cannot_commit_and_keeps_its_partitions_until_it_joins_again() {
     let (mut story, mut a, mut b) = pair();
     story.group.follow(|_| Some(1));
     story.group.follow(|_| Some(2));
     assert_eq!(story.commit(&b, b.epoch, *b.owned.first().unwrap()), Err(Code::UnknownMember));
     assert_eq!([story.beat(&mut a), story.beat(&mut a)], [0, 3]);
-    assert!(a.owned.is_disjoint(&b.owned));
+    assert_eq!(story.send(&mut b.clone()).unwrap_err().code, Code::FencedEpoch);
+    story.settle([&mut a]);
+    assert!(a.owned.is_disjoint(&b.owned), "its application may still be reading");
     assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
 }
 
 #[test]
 fn a_classic_member_receives_the_partitions_after_their_release_and_returns_them_when_it_leaves() {
     let (mut story, mut a, mut b) = pair();
-    let mut joined = story.join_classic();
+    let mut joined = story.join_classic(topic());
     story.pass(SECOND);
     assert_eq!([story.settle([&mut a])[0], story.beat(&mut b)], [0, 0]);
     assert!(joined.try_recv().is_err(), "one member has not reported its release");
@@ -267,6 +278,28 @@ fn a_classic_member_receives_the_partitions_after_their_release_and_returns_them
     assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
     story.group.leave("classic", None, story.now).unwrap();
     assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn a_classic_member_of_another_topic_takes_no_partition() {
+    let (mut story, mut a, mut b) = pair();
+    let mut joined = story.join_classic("other".parse().unwrap());
+    story.pass(SECOND);
+    assert!(joined.try_recv().unwrap().is_ok());
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn after_a_change_of_the_coordinator_a_classic_member_waits_for_a_late_owner() {
+    let (mut story, mut a, mut late) = pair();
+    story.change_coordinator();
+    story.settle([&mut a]);
+    let mut joined = story.join_classic(topic());
+    story.pass(2 * GATHERING_MAX);
+    assert_eq!(story.settle([&mut a]), [0]);
+    assert!(joined.try_recv().is_err());
+    assert_eq!(story.settle([&mut late]), [0]);
+    assert!(joined.try_recv().unwrap().is_ok());
 }
 
 #[test]
@@ -331,7 +364,7 @@ proptest! {
                     client.receive(answer);
                 }
                 Step::Unanswered => {
-                    // A member that is told of its removal counts as removed, so that answer is not lost here.
+                    // A member that loses a claim is removed at once, so that answer is not lost here.
                     let answer = story.send(client);
                     client.receive(answer.and(Err(Code::NotCoordinator.into())));
                 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_types::{Partition, StreamId};
 use tokio::time::Instant;
 
 use super::{Consumers, Grant, Heartbeat, Presence, SESSION, TopicPartition};
@@ -22,6 +23,8 @@ pub(super) struct Takeover {
     /// The partitions that were claimed or granted here.
     known: BTreeSet<TopicPartition>,
     adopts: bool,
+    /// Whether a member of the last coordinator has turned up, which shows that the group uses this protocol.
+    has_met_heir: bool,
 }
 
 impl Takeover {
@@ -36,6 +39,14 @@ impl Takeover {
     /// Whether a member that has not arrived yet may own the partition.
     pub(super) fn may_be_owned(&self, partition: TopicPartition) -> bool {
         self.withholds_until == self.ends && !self.known.contains(&partition)
+    }
+
+    pub(super) fn knows(&self, partition: TopicPartition) -> bool {
+        self.known.contains(&partition)
+    }
+
+    pub(super) fn adopts(&self) -> bool {
+        self.adopts
     }
 
     pub(super) fn try_grant(&mut self, partition: TopicPartition, now: Now) -> bool {
@@ -63,11 +74,23 @@ impl Consumers {
                 gathers_until: since,
                 known: BTreeSet::new(),
                 adopts,
+                has_met_heir: false,
             });
         }
     }
 
-    /// Classic members have received all partitions.
+    /// Whether a member of this protocol that has not arrived yet may own a partition.
+    pub(in crate::groups) fn may_have_absent_owner(&self, now: Now) -> bool {
+        let Some(takeover) = self.takeover.as_ref().filter(|it| it.has_met_heir && !it.has_ended(now)) else {
+            return false;
+        };
+        let is_known = |(id, count): &(StreamId, u32)| {
+            takeover.known.range((*id, 0)..=(*id, Partition::MAX)).count() >= *count as usize
+        };
+        self.layout.is_empty() || !self.layout.values().all(is_known)
+    }
+
+    /// Classic members have received their partitions.
     pub(in crate::groups) fn end_takeover(&mut self) {
         self.has_yielded = true;
         self.takeover = None;
@@ -78,13 +101,14 @@ impl Consumers {
     }
 
     pub(in crate::groups) fn adopts(&self) -> bool {
-        self.takeover.as_ref().is_some_and(|takeover| takeover.adopts)
+        self.takeover.as_ref().is_some_and(Takeover::adopts)
     }
 
     /// Checks that an unknown member can be adopted.
     pub(super) fn check_heir(&mut self, beat: &Heartbeat<'_>, now: Now) -> Result<()> {
         let is_plausible = beat.epoch <= now.generation.saturating_add(GENERATION_LEAD_MAX);
         let takeover = self.takeover.as_mut().filter(|it| it.adopts && is_plausible).ok_or(Code::UnknownMember)?;
+        takeover.has_met_heir = true;
         takeover.withholds_until = takeover.ends;
         if beat.resolved.is_none() || beat.rebalance.is_none() || beat.owned.is_none() {
             // A heartbeat has only what has changed. After this error, clients keep their partitions and send everything.

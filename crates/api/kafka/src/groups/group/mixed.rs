@@ -1,7 +1,9 @@
 //! Lets the members of both protocols share a group, as they do during a rolling deployment.
 //!
-//! Holds: while the group has a classic member, the others are granted nothing. A classic generation begins only when
-//! they have released all partitions.
+//! Holds: while a classic member subscribes to a topic, the others are granted none of its partitions. A classic generation
+//! begins only when they have released those.
+
+use thalweg_types::StreamName;
 
 use super::{Group, Identity, Member, Now, TOPICS_MAX, too_many_topics};
 use crate::failure::{Code, Result};
@@ -59,6 +61,29 @@ impl Group {
         heard.map(|()| self.consumers.plan(now))
     }
 
+    fn yield_classic_topics(&mut self) {
+        // An adopted member has not said what it reads.
+        let seats = &self.seats;
+        self.consumers
+            .yield_topics(|topic| seats.values().any(|it| it.adopted.is_some() || it.member.topics.contains(topic)));
+    }
+
+    /// Whether the classic members may receive the partitions of their topics.
+    pub(super) fn have_consumers_released(&mut self, now: Now) -> bool {
+        self.yield_classic_topics();
+        // If classic members were adopted, the others had yielded to them already.
+        let may_have_absent_owner = self.adopted_generation == 0 && self.consumers.may_have_absent_owner(now);
+        self.consumers.has_released() && !may_have_absent_owner
+    }
+
+    /// Whether a topic is in the group only because it has matched the patterns of members with this key, or not at all.
+    pub(in crate::groups) fn is_only_matched_by(&self, key: &str, topic: &StreamName) -> bool {
+        let mut readers = self.members().filter(|(_, member)| member.topics.contains(topic)).peekable();
+        let is_matched = |id: &str| self.consumers.get(id).is_some_and(|it| !it.subscription.names.contains(topic));
+        !self.topics.contains(topic)
+            || readers.peek().is_some() && readers.all(|(id, member)| member.key() == Some(key) && is_matched(id))
+    }
+
     fn expect_consumers(&mut self, now: Now) {
         // A dismissal also ends generation 0.
         self.consumers.expect_heirs(now.is_taking_over && self.generation == 0, now);
@@ -69,7 +94,7 @@ impl Group {
         if let Some(targets) = targets {
             self.consumers.install(targets);
         }
-        self.consumers.is_yielding = !self.seats.is_empty();
+        self.yield_classic_topics();
         self.consumers.reconcile(id, now)
     }
 
@@ -81,14 +106,15 @@ impl Group {
         }
     }
 
-    /// Checks that a commit is from a known member of the consumer protocol. Its partitions are checked one by one.
+    /// Checks that a commit may be from a member of the consumer protocol. Its partitions are checked one by one.
     pub(in crate::groups) fn committing_consumers(&mut self, from: Identity<'_>, now: Now) -> Result<&Consumers> {
         self.expect_consumers(now);
-        self.consumers.is_yielding = !self.seats.is_empty();
+        self.yield_classic_topics();
         match self.consumers.get(from.member) {
             Some(_) => Ok(&self.consumers),
-            // Its next heartbeat shows what it owns.
-            None if self.consumers.adopts() => Err(Code::CoordinatorLoading.into()),
+            // Classic members do not report their partitions, so none is known to be unclaimed.
+            None if self.consumers.adopts() && !self.seats.is_empty() => Err(Code::CoordinatorLoading.into()),
+            None if self.consumers.adopts() => Ok(&self.consumers),
             None => Err(Code::UnknownMember.into()),
         }
     }
