@@ -58,7 +58,7 @@ pub(super) struct PageEnd {
     pub(super) behind_ms: u64,
     /// Whether the shard is closed, and has no further record.
     pub(super) ends_shard: bool,
-    /// Whether a quota or the page's size has refused the next record.
+    /// Whether the next record was read, and a quota or a limit of the page has refused it.
     is_full: bool,
 }
 
@@ -88,7 +88,7 @@ impl PageReader<'_> {
         let mut writer = PageWriter::new(format);
         let first = self.read_part(from, wanted_bytes, &writer).await?;
         let (mut memory, mut end) = self.write_part(first, &mut writer).await?;
-        while (1..self.limit).contains(&writer.records)
+        while writer.records > 0
             && writer.bytes < wanted_bytes
             && end.behind_ms > 0
             && !(end.ends_shard || end.is_full)
@@ -118,7 +118,7 @@ impl PageReader<'_> {
             TokenPosition::TrimHorizon | TokenPosition::AtTime(_) => 0,
         };
         let read = |size: PageSize| async move {
-            // One more record shows where the next page begins.
+            // One more record shows where the next page begins, and how far that is behind.
             let wanted_records = size.records + 1;
             let estimate = gateway.recent_sizes().of(key).map(|sizes| sizes.bytes_for(skipped + wanted_records));
             let read = ReservedRead {
@@ -151,7 +151,9 @@ impl PageReader<'_> {
             Err((admitted, _)) => admitted,
         };
         memory.keep(writer.write(Some(self.gateway.encoding_turns()), &records[..count]).await);
-        Ok((memory, PageEnd::new(&page, records.get(count), count < wanted.len(), self.call.now)))
+        let unread = records.get(count);
+        let is_full = unread.is_some() && (count < wanted.len() || writer.records == self.limit);
+        Ok((memory, PageEnd::new(&page, unread, is_full, self.call.now)))
     }
 }
 

@@ -10,6 +10,8 @@ use thalweg_types::{ShardId, StreamId};
 
 /// Shards whose slot is the same replace each other's sizes.
 const SLOTS: usize = 4_096;
+/// A shard also counts the log entry around each batch towards the size of a read.
+const ENTRY_BYTES: usize = 64;
 
 type ShardKey = (StreamId, ShardId);
 
@@ -22,7 +24,7 @@ pub(super) struct Sizes {
 
 impl Sizes {
     fn of(batches: &[BatchAtRest]) -> Option<Sizes> {
-        let sizes = || batches.iter().map(|read| read.batch.uncompressed_len());
+        let sizes = || batches.iter().map(|read| read.batch.uncompressed_len() + ENTRY_BYTES);
         let largest_batch_bytes = sizes().max()?;
         let records: usize = batches.iter().map(|read| read.batch.record_count()).sum();
         Some(Sizes { record_bytes: sizes().sum::<usize>().div_ceil(records), largest_batch_bytes })
