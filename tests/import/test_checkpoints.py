@@ -5,6 +5,8 @@ from itertools import count
 
 import pytest
 
+from aws_clients import aws_client
+from cluster import eventually
 from sites import ACCOUNT, numbered
 
 SHARD = "shardId-000000000000"
@@ -99,7 +101,50 @@ def test_an_application_with_several_streams_moves_in_one_at_a_time(shell, sourc
     keys = [f"{ACCOUNT}:{name}:1:{SHARD}" for name in (stream, other)]
     second = {"leaseKey": {"S": keys[1]}, "checkpoint": {"S": "LATEST"}}
     application.stop_at(records[3]["SequenceNumber"], keys[0], [second])
-    assert f"also reads {other}" in shell.attempt(application.line).stderr
+    advice = shell.attempt(application.line).stderr
+    assert f"also reads {other}" in advice and "start its workers" not in advice
     application.line = application.line.replace(stream, other)
-    leases = {lease["leaseKey"]["S"]: lease["checkpoint"]["S"] for lease in application.move("")}
+    shell.refused(application.line, 0, "start its workers", "Kinesis, DynamoDB and CloudWatch")
+    leases = {lease["leaseKey"]["S"]: lease["checkpoint"]["S"] for lease in application.move()}
     assert leases == {keys[0]: application.target.records(stream, SHARD)[3]["SequenceNumber"], keys[1]: "TRIM_HORIZON"}
+
+
+def test_the_cluster_s_own_table_is_not_taken_for_that_of_the_source(shell, source, target, application, records):
+    application.stop_at("TRIM_HORIZON")
+    application.move()
+    application.stop_at(records[5]["SequenceNumber"])
+    shell.environment["AWS_ENDPOINT_URL_DYNAMODB"] = target.url
+    assert application.next_record() == 6
+    shell.refused(application.line, 4, f"table `{application.name}` at {source.url}")
+    shell.refused(f"{application.line} --replace --dynamodb-endpoint {target.url}", 2, "is this cluster itself")
+
+
+def test_leases_that_a_worker_renews_in_the_cluster_are_not_replaced(shell, target, application, records):
+    application.stop_at(records[5]["SequenceNumber"])
+    application.move()
+    dynamodb = aws_client("dynamodb", target.url)
+    moving = shell.start(application.line.replace("--idle 0s", "--idle 20s --replace"))
+
+    def renew():
+        counter = {"leaseCounter": {"Action": "ADD", "Value": {"N": "1"}}}
+        dynamodb.update_item(TableName=application.name, Key={"leaseKey": {"S": SHARD}}, AttributeUpdates=counter)
+        return moving.poll() is not None
+
+    eventually(renew)
+    assert moving.returncode == 4 and "its leases in the cluster are changing" in shell.read("log")
+
+
+def test_an_application_moves_although_the_source_was_split_after_the_finish(
+    shell, source, target, stream, draw, application, records
+):
+    shell.run(f"thalweg import finish {stream}")
+    target.put(stream, numbered([60]))
+    source.reshard(stream, draw, merges=False)
+    children = [
+        {"leaseKey": {"S": shard["ShardId"]}, "checkpoint": {"S": "TRIM_HORIZON"}}
+        for shard in source.shards(stream)[1:]
+    ]
+    application.stop_at("SHARD_END", others=children)
+    assert application.next_record() == 60
+    source.put(stream, numbered([61]))
+    shell.refused(f"{application.line} --replace", 0, "has received records since the import was finished")

@@ -67,12 +67,35 @@ def test_expired_records_stop_the_copy_until_the_loss_is_accepted(shell, source,
     assert "10 records are equal on both sides; 10 more have expired" in finished.stderr
 
 
+def test_an_accepted_loss_is_remembered_although_no_record_follows_it(shell, source, stream, copy):
+    source.put(stream, numbered(range(10, 20)))
+    source.run(f"stream trim {stream} --before now --yes")
+    shell.refused(copy, 1, "may have expired")
+    shell.run(f"{copy} --accept-loss")
+    shell.run(copy)
+    source.kinesis.update_max_record_size(
+        StreamARN=f"arn:aws:kinesis:us-east-1:{ACCOUNT}:stream/{stream}", MaxRecordSizeInKiB=10_240
+    )
+    source.put(stream, [("k", bytes(10 * MIB - 1))])
+    shell.run(f"{copy} --accept-loss --shard-rate 64MiB")
+    assert shell.run(f"thalweg import finish {stream} --shard-rate 64MiB")[0]["has_gap"]
+
+
+def test_a_target_that_is_deleted_under_a_running_copy_is_not_to_be_created_by_hand(shell, target, stream, copy):
+    running = shell.start(f"thalweg import copy {stream}")
+    eventually(lambda: "caught up" in shell.read("log"))
+    target.run(f"stream delete {stream} --yes")
+    assert running.wait(60) == 4 and "deleted during the import" in shell.read("log")
+    assert "stream create" not in shell.read("log")
+
+
 def test_a_target_that_has_forgotten_its_records_gets_none_of_them_again(shell, source, target, stream, copy):
     target.run(f"stream trim {stream} --before now --yes")
     source.put(stream, numbered(range(10, 15)))
     assert shell.run(copy)[0]["copied_records"] == 15
     assert list(target.contents(stream).values()) == [numbered(range(10, 15))]
     assert shell.run(f"thalweg import compare {stream}")[0]["compared_records"] == 5
+    shell.refused(f"thalweg import finish {stream}", 0, "no longer contains 10 of the 15 copied records")
 
 
 def test_records_of_the_largest_size_are_copied_or_reported(shell, source, target, stream, copy):
@@ -117,10 +140,24 @@ def test_a_producer_that_was_forgotten_is_found_after_the_finish(shell, source, 
 def test_a_wrong_source_creates_nothing(shell, target, stream):
     shell.refused(f"thalweg import copy {stream}", 3, "ResourceNotFoundException", "region")
     shell.refused(f"thalweg import copy {stream} --source-profile prod", 2, "no AWS profile `prod`")
+    shell.refused(f"thalweg import copy {stream} --region us-east-1 --profile prod", 2, "no AWS profile `prod`")
+    shell.refused(f"AWS_DEFAULT_PROFILE=prod thalweg import copy {stream}", 2, "no AWS profile `prod`")
+    shell.refused(f"thalweg import copy {stream} --source-endpoint {target.endpoint}", 2, "http:// or https://")
     shell.refused(f"thalweg import finish {stream}", 3, "not the target of an import")
     assert stream not in [it["stream"] for it in target.run("stream ls")]
     target.create(stream, 1)
     shell.refused(f"thalweg import copy {stream} --source-endpoint {target.url}", 2, "is the target itself")
+
+
+def test_a_running_copy_appends_nothing_after_the_finish(shell, source, target, stream, copy):
+    running = shell.start(f"thalweg import copy {stream}")
+    eventually(lambda: "caught up" in shell.read("log"))
+    assert f"stream/{stream} at {source.url}" in shell.read("log")
+    shell.run(f"thalweg import finish {stream}")
+    source.put(stream, numbered([10]))
+    assert running.wait(60) == 0
+    assert list(target.contents(stream).values()) == [numbered(range(10))]
+    shell.refused(f"thalweg import compare {stream}", 4, "has received records since")
 
 
 def test_later_steps_find_the_source_although_the_shell_points_at_the_target(shell, target, stream, copy):

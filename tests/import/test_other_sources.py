@@ -6,7 +6,7 @@ import time
 from collections import Counter
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
+from threading import Event, Thread
 
 import pytest
 
@@ -165,3 +165,45 @@ def test_a_merge_whose_one_parent_has_expired_gets_an_empty_placeholder(shell, s
     source.put(stream, numbered(range(100, 200)))
     assert shell.run(f"thalweg import copy {stream} --no-follow")[0]["copied_records"] == 0
     assert list(target.contents(stream).items()) == list(source.contents(stream).items())[1:]
+
+
+def test_a_stream_is_not_imported_from_itself_under_another_address(shell, target, proxy, stream):
+    proxy.upstream = target.endpoint
+    target.create(stream, 1)
+    shell.refused(f"thalweg import copy {stream} --no-follow", 2, f"{proxy.url} is the target itself")
+
+
+def test_a_closed_shard_without_a_null_iterator_ends_at_its_ending_number(shell, source, target, proxy, stream, draw):
+    """moto behaves like this."""
+
+    def before(operation, request):
+        if request.get("ShardIterator") == "endless":
+            return 200, {"Records": [], "NextShardIterator": "endless", "MillisBehindLatest": 0}
+        return None
+
+    def after(operation, response):
+        if operation == "GetRecords":
+            response["NextShardIterator"] = response.get("NextShardIterator") or "endless"
+        if operation == "ListShards":
+            response["Shards"][0]["SequenceNumberRange"]["EndingSequenceNumber"] = ending
+
+    proxy.before, proxy.after, ending = before, after, "9" * 60
+    source.create(stream, 1)
+    source.put(stream, numbered(range(100)))
+    source.reshard(stream, draw, merges=False)
+    source.put(stream, numbered(range(100, 200)))
+    running = shell.start(f"thalweg import copy {stream} --no-follow")
+    eventually(lambda: "lists shardId-000000000000 as closed" in shell.read("log"))
+    ending = source.records(stream, "shardId-000000000000")[-1]["SequenceNumber"]
+    assert running.wait(60) == 0
+    assert target.contents(stream) == source.contents(stream)
+
+
+def test_a_frozen_source_is_not_shown_as_caught_up(shell, source, proxy, stream):
+    source.create(stream, 1)
+    shell.start(f"thalweg import copy {stream}")
+    eventually(lambda: "caught up" in shell.read("log"))
+    thawed = Event()
+    proxy.before = lambda *_: None if thawed.wait(60) else (500, {})
+    eventually(lambda: f"the source at {proxy.url} is not responding" in shell.read("log"))
+    thawed.set()

@@ -1,7 +1,7 @@
 //! Moves a stopped KCL application: reads its lease table at the source, and loads the translated leases into the cluster.
 //!
 //! Holds: the source's table is only read, because it is the rollback. The new table is loaded in one step, and only if
-//! the source's leases have not changed since the command began.
+//! no lease on either side has changed since the command began.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +42,15 @@ pub struct MoveOptions {
     pub replaces: bool,
 }
 
+/// The outcome of moving an application in one stream.
+#[derive(Clone, Debug)]
+pub struct MovedApplication {
+    /// One lease for each shard of the target.
+    pub leases: Vec<Moved>,
+    /// The application's other streams, in which it has yet to move.
+    pub unmoved_streams: Vec<String>,
+}
+
 /// The new lease of one shard.
 #[derive(Clone, Debug)]
 pub struct Moved {
@@ -65,6 +74,7 @@ enum Cut<'n> {
 
 impl Cut<'_> {
     const OLDEST: Self = Cut::At(UnixMillis(0));
+    const NEWEST: Self = Cut::At(UnixMillis(u64::MAX));
 
     fn follows(self, number: &SourceNumber, arrived: UnixMillis) -> bool {
         match self {
@@ -77,6 +87,22 @@ impl Cut<'_> {
 /// Workers also write locks and metrics, but only the leases matter.
 fn leases_of(items: &[Json]) -> BTreeMap<(&str, ShardId), &Json> {
     items.iter().filter_map(Lease::of).map(|lease| ((lease.prefix, lease.shard), lease.item)).collect()
+}
+
+fn items_of(saved: &Json) -> &[Json] {
+    saved["Items"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The streams that have leases at the source, but none in the cluster.
+fn unmoved_streams(source: &[Json], cluster: &[Json], just_moved: Option<&str>) -> Vec<String> {
+    let streams = |items: &[Json]| -> BTreeSet<String> {
+        items.iter().filter_map(|item| Some(Lease::of(item)?.stream()?.to_owned())).collect()
+    };
+    let source = streams(source);
+    let cluster = streams(cluster);
+    // A copy may have another name than its source, so the numbers decide whether any stream remains.
+    let remains = |name: &&String| cluster.len() < source.len() && Some(name.as_str()) != just_moved;
+    source.difference(&cluster).filter(remains).cloned().collect()
 }
 
 fn other_stream(table: &str, shard: ShardId) -> ImportError {
@@ -97,17 +123,25 @@ impl Import {
         dynamodb: &Service,
         table: &str,
         options: MoveOptions,
-    ) -> Result<Vec<Moved>, ImportError> {
+    ) -> Result<MovedApplication, ImportError> {
         let stream = &self.parts.stream;
+        self.refuse_own_tables(dynamodb).await?;
         let items = dynamodb.scan(table).await?;
         let leases = self.own_leases(table, &items)?;
-        self.existing(table, options).await?;
-        let check_stopped = async || match leases_of(&dynamodb.scan(table).await?) == leases_of(&items) {
-            true => Ok(()),
-            false => Err(ImportError::conflict(
-                format!("the KCL application `{table}` is running: its leases at the source are changing"),
+        let existing = self.existing(table).await?;
+        let mut saved = self.without_own_leases(table, &existing, options)?;
+        let check_stopped = async || {
+            let side = if leases_of(&dynamodb.scan(table).await?) != leases_of(&items) {
+                "at the source"
+            } else if leases_of(items_of(&self.existing(table).await?)) != leases_of(items_of(&existing)) {
+                "in the cluster"
+            } else {
+                return Ok(());
+            };
+            Err(ImportError::conflict(
+                format!("the KCL application `{table}` is running: its leases {side} are changing"),
                 "stop all its workers, and repeat the command",
-            )),
+            ))
         };
         self.parts.progress.begin("checking that no worker renews a lease");
         let began = Instant::now();
@@ -130,24 +164,35 @@ impl Import {
             }
         };
         check_stopped().await?;
-        let existing = self.existing(table, options).await?;
-        let replaces = existing.is_some();
-        let mut saved = existing.unwrap_or_else(|| json!({ "Items": [] }));
         saved["Items"].as_array_mut().expect("it is a list").extend(moved.iter().map(|moved| moved.item.clone()));
         let tables = self.parts.client.tables();
-        tables.load(table, &saved, replaces).await?;
+        tables.load(table, &saved, !existing.is_null()).await?;
         if leases[0].prefix.is_empty() {
             let tag = json!({ "Key": LeaseTable::STREAM_TAG, "Value": stream });
             tables.call_json(Operation::TagResource, &json!({ "ResourceArn": table, "Tags": [tag] })).await?;
         }
-        Ok(moved)
+        let unmoved_streams = unmoved_streams(&items, items_of(&saved), leases[0].stream());
+        Ok(MovedApplication { leases: moved, unmoved_streams })
+    }
+
+    /// The new table would replace the very table that was read.
+    async fn refuse_own_tables(&self, dynamodb: &Service) -> Result<(), ImportError> {
+        let nodes = self.parts.client.cluster().describe().await?.nodes;
+        let address = dynamodb.address().replace("localhost", "127.0.0.1");
+        match nodes.iter().any(|node| address.ends_with(&format!("//{}", node.public_address))) {
+            true => Err(ImportError::Usage(format!(
+                "the DynamoDB at {address} is this cluster itself: specify the source's with --dynamodb-endpoint"
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// The leases of the source stream. There is at least one.
     fn own_leases<'i>(&self, table: &str, items: &'i [Json]) -> Result<Vec<Lease<'i>>, ImportError> {
         let name = self.header.arn.rsplit('/').next();
-        let (own, others): (Vec<Lease<'_>>, Vec<Lease<'_>>) =
-            items.iter().filter_map(Lease::of).partition(|lease| lease.stream().is_none() || lease.stream() == name);
+        let own = Vec::from_iter(
+            items.iter().filter_map(Lease::of).filter(|lease| lease.stream().is_none() || lease.stream() == name),
+        );
         if own.is_empty() || own.iter().any(|lease| lease.prefix != own[0].prefix) {
             return Err(ImportError::conflict(
                 format!(
@@ -157,22 +202,24 @@ impl Import {
                 "specify the application's lease table, which by default has the application's name",
             ));
         }
-        let others = Vec::from_iter(others.iter().filter_map(Lease::stream).collect::<BTreeSet<&str>>());
-        if !others.is_empty() {
-            let others = thalweg_types::visible(&others.join(", ")).to_string();
-            let text = format!("the application also reads {others}: move it in each stream before you start a worker");
-            self.parts.progress.warn(&text);
-        }
         Ok(own)
     }
 
-    /// The cluster's table of this name, with only the leases of other streams.
-    async fn existing(&self, table: &str, options: MoveOptions) -> Result<Option<Json>, ImportError> {
-        let mut saved: Json = match self.parts.client.tables().save(table).await {
-            Err(error) if error.kind() == Some(RefusalKind::ResourceNotFound) => return Ok(None),
-            saved => serde_json::from_slice(&saved?).unwrap_or_default(),
-        };
-        let items = saved["Items"].as_array().cloned().unwrap_or_default();
+    /// The cluster's table of this name, or else null.
+    async fn existing(&self, table: &str) -> Result<Json, ImportError> {
+        match self.parts.client.tables().save(table).await {
+            Err(error) if error.kind() == Some(RefusalKind::ResourceNotFound) => Ok(Json::Null),
+            saved => Ok(serde_json::from_slice(&saved?).unwrap_or_default()),
+        }
+    }
+
+    /// The table to which the new leases are added. It contains only the leases of other streams.
+    fn without_own_leases(&self, table: &str, existing: &Json, options: MoveOptions) -> Result<Json, ImportError> {
+        if existing.is_null() {
+            return Ok(json!({ "Items": [] }));
+        }
+        let mut saved = existing.clone();
+        let items = items_of(existing);
         let is_other = |lease: &Lease<'_>| lease.stream().is_some_and(|name| name != self.parts.stream.local());
         let (others, own): (Vec<Lease<'_>>, Vec<Lease<'_>>) = items.iter().filter_map(Lease::of).partition(is_other);
         let is_lease_table = saved["Table"]["KeySchema"][0]["AttributeName"] == "leaseKey";
@@ -183,7 +230,7 @@ impl Import {
             ));
         }
         saved["Items"] = others.iter().map(|lease| lease.item.clone()).collect();
-        Ok(Some(saved))
+        Ok(saved)
     }
 
     async fn translate(
@@ -192,10 +239,18 @@ impl Import {
         leases: &[Lease<'_>],
         options: MoveOptions,
     ) -> Result<Vec<Moved>, ImportError> {
+        let is_finished = self.state.is_finished().await?;
         let source = self.parts.source.list().await?.shards;
         let target = self.target().list().await?;
         let states = self.state.shards(&self.header).await?;
-        let starts = leases::starts(leases, &source, &states).map_err(|unfit| match unfit {
+        if is_finished && let Some(shard) = self.first_with_more(&source, &states).await? {
+            self.parts.progress.warn(&format!(
+                "the source's {shard} has received records since the import was finished. They are not in `{}`, so the \
+                 application can process them only at the source",
+                self.parts.stream
+            ));
+        }
+        let starts = leases::starts(leases, &source, &states, is_finished).map_err(|unfit| match unfit {
             Unfit::OtherStream(shard) => other_stream(table, shard),
             Unfit::NotCopied(shard) => not_copied(shard),
         })?;
@@ -203,7 +258,7 @@ impl Import {
             [account, _, epoch, ""] => format!("{account}:{}:{epoch}:", self.parts.stream.local()),
             _ => String::new(),
         };
-        let translation = Translation { import: self, table, source: &source, options };
+        let translation = Translation { import: self, table, source: &source, is_finished, options };
         let by_shard: BTreeMap<ShardId, &Lease<'_>> = leases.iter().map(|lease| (lease.shard, lease)).collect();
         let translations = futures::stream::iter(states.values()).map(|state| {
             let id = state.pair.source;
@@ -236,6 +291,8 @@ struct Translation<'t> {
     import: &'t Import,
     table: &'t str,
     source: &'t Shards,
+    /// If so, a checkpoint beyond the copy continues at the end of the copy.
+    is_finished: bool,
     options: MoveOptions,
 }
 
@@ -252,6 +309,7 @@ impl Translation<'_> {
         let cut = match (start, self.options.from) {
             (Start::Finished, _) if is_open => return Err(not_copied(shard)),
             (Start::Finished, _) => return Ok(json!({ "checkpoint": { "S": SHARD_END } })),
+            (Start::AfterCopy, _) => Cut::NEWEST,
             (Start::After(number), _) => Cut::After(number),
             (Start::Unknown, Some(time)) => Cut::At(time),
             (Start::Unknown, None) if state.records() > 0 || self.next_in_source(shard, None).await?.is_some() => {
@@ -328,7 +386,7 @@ impl Translation<'_> {
         };
         if last.is_none_or(is_before) {
             let uncopied = self.next_in_source(shard, last.map(|last| &last.source)).await?;
-            if uncopied.is_some_and(|(number, arrived)| cut.follows(&number, arrived)) {
+            if !self.is_finished && uncopied.is_some_and(|(number, arrived)| cut.follows(&number, arrived)) {
                 return Err(not_copied(shard));
             }
         } else if has_expired && next.is_some_and(|(next, _)| after.is_none_or(|first| next < first.source)) {

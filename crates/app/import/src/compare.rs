@@ -4,7 +4,7 @@
 //! then covers only the newest records.
 //!
 //! Holds: an import is finished only if every copied record was compared or has expired on one side, and the source had no
-//! further record [`QUIET`] after the last one was copied.
+//! further record [`QUIET`] after the last one was copied. No copy appends a record afterwards.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -68,17 +68,40 @@ impl Import {
         let copied = Instant::now();
         let before = self.state.shards(&self.header).await?;
         self.compare().await?;
+        self.warn_of_dropped(&before).await?;
         self.parts.progress.begin("checking that the source receives no more records");
         tokio::time::sleep_until(copied + QUIET).await;
         // A running copy may have moved the saved positions, so the source is checked against the earlier ones.
-        let (source, _) = self.intact().await?;
-        if let Some(shard) = self.first_with_more(&source, &before).await? {
-            return Err(ImportError::conflict(
-                format!("the source's {shard} is still receiving records, so the import is not finished"),
-                "stop all producers of the source, let them flush their buffers, and repeat the command",
+        // That check finds the records of every append that was announced before it. A later announcement repeats it.
+        loop {
+            let appends = self.state.appends().await?;
+            let (source, _) = self.intact().await?;
+            if let Some(shard) = self.first_with_more(&source, &before).await? {
+                return Err(ImportError::conflict(
+                    format!("the source's {shard} is still receiving records, so the import is not finished"),
+                    "stop all producers of the source, let them flush their buffers, and repeat the command",
+                ));
+            }
+            if self.state.finish(appends).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Warns if the target has lost copied records, which a comparison tolerates.
+    async fn warn_of_dropped(&self, states: &States) -> Result<(), ImportError> {
+        let target = self.target();
+        let counts = futures::stream::iter(states.values()).map(|state| target.dropped(state));
+        let counts: Vec<u64> = counts.buffer_unordered(self.parts.options.parallel).try_collect().await?;
+        if let dropped @ 1.. = counts.iter().sum::<u64>() {
+            self.parts.progress.warn(&format!(
+                "`{}` no longer contains {dropped} of the {} copied records, because they were trimmed or have \
+                 expired. If you need them, import into another stream before you move the producers",
+                self.parts.stream,
+                states.values().map(ShardState::records).sum::<u64>()
             ));
         }
-        self.state.finish().await
+        Ok(())
     }
 
     /// Both sides, after a check for foreign reshards and foreign writes.
@@ -90,7 +113,11 @@ impl Import {
     }
 
     /// A source shard with a record after its position.
-    async fn first_with_more(&self, source: &Shards, states: &States) -> Result<Option<ShardId>, ImportError> {
+    pub(crate) async fn first_with_more(
+        &self,
+        source: &Shards,
+        states: &States,
+    ) -> Result<Option<ShardId>, ImportError> {
         let unfinished = source.keys().filter(|shard| !states.get(shard).is_some_and(|state| state.is_done));
         let reads = unfinished.map(|shard| async move {
             let last = states.get(shard).and_then(|state| state.position.last.as_ref());

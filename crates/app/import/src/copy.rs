@@ -64,16 +64,12 @@ struct Tasks {
 impl Import {
     /// Copies the source. Dropping the future stops the copy, and a later one continues without a gap or a duplicate.
     pub async fn copy(self: &Arc<Self>, until: CopyUntil) -> Result<CopyEnd, ImportError> {
-        let stream = &self.parts.stream;
         if self.state.is_finished().await? {
-            return Err(ImportError::conflict(
-                format!("the import into `{stream}` is finished, so the stream belongs to its producers"),
-                format!("`thalweg import compare {stream}` checks whether the source has received records since"),
-            ));
+            return Err(ImportError::finished(&self.parts.stream));
         }
         self.parts.progress.begin("copying");
         let outcome = self.supervise(until).await;
-        // Producers may write as soon as the import is finished, which a task takes for a foreign write.
+        // Once the import is finished, a task fails because it may not append, or because it finds a producer's record.
         match outcome {
             Err(_) if self.state.is_finished().await.unwrap_or(false) => Ok(CopyEnd::Finished),
             outcome => outcome,
@@ -200,7 +196,7 @@ impl Import {
         // What was about to expire when the import began is not part of the history.
         let history = UnixMillis(horizon(self.header.began, self.header.retention_hours).0 + MARGIN_MS);
         let retention_hours = parents().map(|parent| parent.position.retention_hours).max().unwrap_or_default();
-        let position = Position { last: None, read_until: created.max(history), retention_hours };
+        let position = Position::new(created.max(history), retention_hours);
         self.state.add(&self.header, pair, &position).await
     }
 

@@ -84,6 +84,13 @@ impl ImportError {
         ImportError::diverged(stream, cause)
     }
 
+    pub(crate) fn finished(stream: &StreamName) -> ImportError {
+        ImportError::conflict(
+            format!("the import into `{stream}` is finished, so the stream belongs to its producers"),
+            format!("`thalweg import compare {stream}` checks whether the source has received records since"),
+        )
+    }
+
     pub(crate) fn expired(shard: ShardId) -> ImportError {
         ImportError::Loss {
             cause: format!("records of the source's {shard} may have expired before they were copied"),

@@ -35,7 +35,7 @@ use thalweg_client::{Client, StreamId, StreamName};
 use thalweg_types::Clock;
 use tokio::sync::Semaphore;
 
-pub use application::{MoveOptions, Moved, foreign_checkpoints};
+pub use application::{MoveOptions, Moved, MovedApplication, foreign_checkpoints};
 pub use copy::{CopyEnd, CopyUntil};
 pub use error::ImportError;
 pub use progress::{Progress, Status};
@@ -88,6 +88,11 @@ impl Import {
     /// What was fixed when the import began.
     pub fn header(&self) -> &Header {
         &self.header
+    }
+
+    /// The scheme, host and port at which the source is read.
+    pub fn source_address(&self) -> String {
+        self.parts.source.address()
     }
 
     /// The saved state of each shard.

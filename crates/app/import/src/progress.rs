@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use thalweg_types::ShardId;
 use tokio::time::Instant;
 
-use crate::ImportError;
 use crate::rules::forecast::{Forecast, Sample, TimeLeft};
 
 /// How long a failure is shown. It exceeds the longest pause between attempts.
@@ -52,7 +51,7 @@ pub struct Status {
     pub lag: Option<Duration>,
     /// When the lag will be zero, or the expected records will have been read.
     pub time_left: TimeLeft,
-    /// A failure that is being retried.
+    /// A failure that is being retried, or a response that is overdue.
     pub trouble: Option<String>,
 }
 
@@ -103,8 +102,8 @@ impl Progress {
         self.counts.lock().lags.remove(&shard);
     }
 
-    pub(crate) fn note_trouble(&self, error: &ImportError) {
-        let cause = error.to_string().lines().next().unwrap_or_default().to_owned();
+    pub(crate) fn note_trouble(&self, text: &str) {
+        let cause = text.lines().next().unwrap_or_default().to_owned();
         self.counts.lock().trouble = Some((cause, Instant::now()));
     }
 }

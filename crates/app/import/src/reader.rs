@@ -104,13 +104,23 @@ impl<'i> SourceReader<'i> {
         };
         let asked = self.began.elapsed();
         let limit = self.pace.limit(asked).max(1 + usize::from(self.is_new));
+        let ending = source.ending(self.shard);
         let fetched = source.records(iterator, limit).await?;
         let mut records = fetched.records;
         let behind = Duration::from_millis(fetched.millis_behind_latest);
-        let is_end = fetched.next_shard_iterator.is_none();
         // Some emulators always report no lag, and AWS may report a small one on an idle shard.
         let is_short = records.len() < limit;
         let has_caught_up = is_short && behind <= asked;
+        let mut is_end = fetched.next_shard_iterator.is_none();
+        // moto returns an iterator even at the end of a closed shard.
+        if let Some(ending) = ending.filter(|_| !is_end && has_caught_up && records.is_empty()) {
+            is_end = ending.ends_at(self.last.as_ref());
+            if !is_end {
+                let text =
+                    format!("the source lists {} as closed, but GetRecords has not reported its end", self.shard);
+                self.import.parts.progress.note_trouble(&text);
+            }
+        }
         let bytes = records.iter().map(SourceRecord::counted_bytes).sum();
         self.pace.charge(asked, records.len(), bytes, is_short && behind.is_zero());
         let continuity = match &self.last {

@@ -40,7 +40,7 @@ impl<'p> Retries<'p> {
             return Err(error);
         }
         if self.failures >= FAILURES_UNREPORTED {
-            self.progress.note_trouble(&error);
+            self.progress.note_trouble(&error.to_string());
         }
         tokio::time::sleep(BACKOFF.pause(self.failures)).await;
         self.failures += 1;

@@ -82,14 +82,18 @@ impl Import {
     }
 }
 
-/// `AWS_ENDPOINT_URL` may already point at the target's cluster.
+/// `AWS_ENDPOINT_URL` may already point at the target's cluster, under any address. Both APIs of a cluster report the
+/// creation time in milliseconds.
 async fn refuse_itself(parts: &Parts, source: &SourceStream) -> Result<(), ImportError> {
-    let nodes = parts.client.cluster().describe().await?.nodes;
-    let address = parts.source.address().replace("localhost", "127.0.0.1");
-    let is_same_cluster = nodes.iter().any(|node| address.ends_with(&format!("//{}", node.public_address)));
-    if is_same_cluster && source.arn.ends_with(&format!("/{}", parts.stream)) {
+    let target = match parts.client.streams().describe(&parts.stream).await {
+        Err(error) if error.reason() == Some(Reason::StreamNotFound) => return Ok(()),
+        described => described?,
+    };
+    if source.created == target.created && source.arn.ends_with(&format!("/{}", parts.stream.local())) {
         return Err(ImportError::Usage(format!(
-            "the source at {address} is the target itself: unset AWS_ENDPOINT_URL, or specify --source-endpoint"
+            "the source at {} is the target itself: unset AWS_ENDPOINT_URL and AWS_ENDPOINT_URL_KINESIS, or specify \
+             --source-endpoint",
+            parts.source.address()
         )));
     }
     Ok(())
@@ -182,7 +186,7 @@ impl Beginning<'_> {
             layout: open.iter().map(|shard| shard.id.0).max().unwrap_or_default(),
         };
         // The history begins with whichever record is the oldest at the first read.
-        let position = Position { last: None, read_until: header.began, retention_hours: header.retention_hours };
+        let position = Position::new(header.began, header.retention_hours);
         state.prepare().await?;
         for (root, shard) in self.roots.iter().zip(open) {
             let pair = Pair { source: root.id, target: shard.id, range: root.range, parents: Vec::new() };

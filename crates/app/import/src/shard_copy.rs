@@ -2,6 +2,7 @@
 //!
 //! Holds: after any outcome but a fresh success, the page is discarded and the position is read from the target again.
 //! Every log entry of the target is either a batch of this task or is read, so no foreign record goes unnoticed.
+//! A page is announced between reading and appending it, so that no record is appended after the import is finished.
 
 use std::time::Duration;
 
@@ -95,7 +96,10 @@ impl<'i> ShardCopy<'i> {
             self.seek();
             return Ok(false);
         }
-        self.check_loss(&mut page).await?;
+        if !page.records.is_empty() && !state.announce_append().await? {
+            return Err(ImportError::finished(&parts.stream));
+        }
+        let has_accepted_loss = self.check_loss(&mut page).await?;
         let has_records = !page.records.is_empty();
         self.append(&page.records).await?;
         let Page { continuity, behind, is_end, has_caught_up, .. } = page;
@@ -111,7 +115,7 @@ impl<'i> ShardCopy<'i> {
         let age = Duration::from_millis(now.0.saturating_sub(self.position.read_until.0));
         parts.progress.note_lag(self.pair.source, Some(if has_caught_up || !has_records { behind } else { age }));
         let is_complete = is_end || has_caught_up && !follows;
-        if has_records || is_complete || self.saved.elapsed() > SAVE_INTERVAL {
+        if has_records || has_accepted_loss || is_complete || self.saved.elapsed() > SAVE_INTERVAL {
             state.save(header, self.pair.source, &self.position).await?;
             self.saved = Instant::now();
         }
@@ -152,16 +156,21 @@ impl<'i> ShardCopy<'i> {
         Ok(self.position.records() != before)
     }
 
-    /// Fails if records are missing before the page or cannot be stored, unless the user accepts that.
-    async fn check_loss(&mut self, page: &mut Page<'_>) -> Result<(), ImportError> {
+    /// Fails if records are missing before the page or cannot be stored, unless the user accepts that. Returns whether the
+    /// position has to remember a newly accepted loss.
+    async fn check_loss(&mut self, page: &mut Page<'_>) -> Result<bool, ImportError> {
         let Import { parts, header, .. } = self.import;
         let shard = self.pair.source;
         let retention =
             Retention { current_hours: parts.source.retention_hours(), first_hours: header.retention_hours };
+        let mut has_accepted = false;
         if page.continuity == Continuity::Unproven && self.position.may_have_lost(parts.clock.now(), retention) {
             self.import.lose(shard, ImportError::expired(shard)).await?;
+            self.position.is_in_gap = true;
+            has_accepted = true;
         }
-        for record in page.records.iter().filter(|record| !record.fits()) {
+        let skipped = self.position.skipped.clone();
+        for record in page.records.iter().filter(|record| !record.fits() && Some(&record.number) > skipped.as_ref()) {
             let cause = format!(
                 "record {} of the source's {shard} has {} bytes, but at most {} fit beside the import's headers",
                 record.number,
@@ -170,9 +179,11 @@ impl<'i> ShardCopy<'i> {
             );
             let remedy = "save the record with `aws kinesis get-records`, and add --accept-loss to skip it".to_owned();
             self.import.lose(shard, ImportError::Loss { cause, remedy }).await?;
+            self.position.skipped = Some(record.number.clone());
+            has_accepted = true;
         }
         page.records.retain(SourceRecord::fits);
-        Ok(())
+        Ok(has_accepted)
     }
 
     async fn append(&mut self, mut records: &[SourceRecord]) -> Result<(), ImportError> {

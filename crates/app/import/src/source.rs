@@ -3,12 +3,14 @@
 //! Holds: only operations that read are sent, and every reply and list is bounded.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value as Json, json};
@@ -26,6 +28,8 @@ use crate::rules::record::{SourceNumber, SourceRecord};
 const LIMITS: CallLimits = CallLimits { timeout: Duration::from_secs(30), reply_bytes: 32 * 1024 * 1024 };
 /// How long calls are retried until the service has responded once. Such failures are usually wrong settings.
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(3);
+/// After this time, the progress reports that a call is waiting.
+const OVERDUE: Duration = Duration::from_secs(5);
 /// The most shards of a stream, and items of a lease table.
 const ENTRIES_MAX: usize = 100_000;
 /// How our Kinesis front stores the missing key of a record in an `AUTO` stream.
@@ -90,7 +94,14 @@ impl Service {
                 false => ImportError::Source { exception: exception.to_owned(), text },
             }
         };
-        let reply = self.aws.call(operation, input).await.map_err(|error| match error {
+        let mut call = pin!(self.aws.call(operation, input));
+        let reply = loop {
+            match tokio::time::timeout(OVERDUE, &mut call).await {
+                Ok(reply) => break reply,
+                Err(_) => self.progress.note_trouble(&format!("the source at {address} is not responding")),
+            }
+        };
+        let reply = reply.map_err(|error| match error {
             AwsCallError::NoReply(cause) => failure("", cause.told_of(&format!("the source at {address}")), true),
             AwsCallError::Credentials(error) => {
                 let cause = PlaceError::from(error).to_string().replace("the storage", "STS");
@@ -186,12 +197,14 @@ pub struct Source {
     kinesis: Service,
     /// From the latest description.
     retention_hours: AtomicU32,
+    /// The ending sequence numbers of the closed shards in the latest list.
+    endings: Mutex<BTreeMap<ShardId, SourceNumber>>,
 }
 
 impl Source {
     /// Makes no connection yet.
     pub fn new(origin: Origin, kinesis: Service) -> Source {
-        Source { origin, kinesis, retention_hours: AtomicU32::new(0) }
+        Source { origin, kinesis, retention_hours: AtomicU32::new(0), endings: Mutex::default() }
     }
 
     pub(crate) fn origin(&self) -> &Origin {
@@ -204,6 +217,10 @@ impl Source {
 
     pub(crate) fn retention_hours(&self) -> u32 {
         self.retention_hours.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn ending(&self, shard: ShardId) -> Option<SourceNumber> {
+        self.endings.lock().get(&shard).cloned()
     }
 
     /// Only an ARN reaches a stream of another account.
@@ -231,6 +248,7 @@ impl Source {
             next_token: Option<String>,
         }
         let mut listing = Listing { shards: Shards::new(), created: BTreeMap::new() };
+        let mut endings = BTreeMap::new();
         let mut input = self.naming_stream();
         for _ in 0..ENTRIES_MAX {
             let output: Output = self.kinesis.call("ListShards", &input).await?;
@@ -239,6 +257,7 @@ impl Source {
                 let numbers = &listed.sequence_number_range;
                 let first = numbers["StartingSequenceNumber"].as_str().and_then(|it| it.parse::<SequenceNumber>().ok());
                 listing.created.extend(first.map(|first| (id, UnixMillis(first.created_secs() * 1_000))));
+                endings.extend(SourceNumber::deserialize(&numbers["EndingSequenceNumber"]).ok().map(|last| (id, last)));
                 let Keys { starting_hash_key, ending_hash_key } = listed.hash_key_range;
                 let range = HashRange::new(starting_hash_key, ending_hash_key).ok_or_else(invalid_list)?;
                 let parents = listed.parent_shard_id.into_iter().chain(listed.adjacent_parent_shard_id).collect();
@@ -246,7 +265,10 @@ impl Source {
                     .shards
                     .insert(id, Shard { id, range, parents, is_open: numbers["EndingSequenceNumber"].is_null() });
             }
-            let Some(token) = output.next_token else { return Ok(listing) };
+            let Some(token) = output.next_token else {
+                *self.endings.lock() = endings;
+                return Ok(listing);
+            };
             if listing.shards.len() > ENTRIES_MAX {
                 break;
             }

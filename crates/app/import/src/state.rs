@@ -1,13 +1,13 @@
 //! The saved state of imports, in a lease table of the target's cluster.
 //!
 //! ```text
-//!   STREAM/ID                     header, finished
+//!   STREAM/ID                     header, appends, finished
 //!   STREAM/ID/LAYOUT/SOURCE-SHARD pair, position, records, compared, done, gap
 //! ```
 //! The records of the target are the primary position. The table repeats it, because records expire.
 //!
 //! Holds: a header and a pair never change, a position never moves back, and a flag is never cleared. So concurrent copies
-//! may write in any order.
+//! may write in any order. `appends` rises only while `finished` is not set.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -126,20 +126,20 @@ impl State {
         Ok(())
     }
 
-    async fn update(&self, key: String, update: &str, condition: &str, values: Json) -> Result<(), ImportError> {
+    /// Returns whether the condition held.
+    async fn update(&self, key: String, update: &str, condition: &str, values: Json) -> Result<bool, ImportError> {
         let input = json!({
             "Key": { KEY: { "S": key } },
             "UpdateExpression": update,
             "ConditionExpression": condition,
             "ExpressionAttributeValues": values,
         });
-        self.call(Operation::UpdateItem, input, RefusalKind::ConditionalCheckFailed).await?;
-        Ok(())
+        Ok(!self.call(Operation::UpdateItem, input, RefusalKind::ConditionalCheckFailed).await?.is_null())
     }
 
     async fn set(&self, key: String, name: &str, value: Json) -> Result<(), ImportError> {
         let condition = format!("attribute_exists({KEY})");
-        self.update(key, &format!("SET {name} = :value"), &condition, json!({ ":value": value })).await
+        self.update(key, &format!("SET {name} = :value"), &condition, json!({ ":value": value })).await.map(drop)
     }
 
     /// The table's size is limited, and so is the result.
@@ -196,8 +196,24 @@ impl State {
         if item.is_null() { Err(unreadable()) } else { Ok(!item["finished"].is_null()) }
     }
 
-    pub(crate) async fn finish(&self) -> Result<(), ImportError> {
-        self.set(self.header_key(), "finished", json!({ "BOOL": true })).await
+    /// Announces that a copy will append records that it has already read. Returns false if the import is finished.
+    pub(crate) async fn announce_append(&self) -> Result<bool, ImportError> {
+        let condition = format!("attribute_exists({KEY}) AND attribute_not_exists(finished)");
+        self.update(self.header_key(), "ADD appends :one", &condition, json!({ ":one": { "N": "1" } })).await
+    }
+
+    /// The number of announced appends.
+    pub(crate) async fn appends(&self) -> Result<u64, ImportError> {
+        let item = self.get(self.header_key()).await?;
+        let count = item["appends"]["N"].as_str().unwrap_or("0").parse().ok();
+        count.filter(|_| !item.is_null()).ok_or_else(unreadable)
+    }
+
+    /// Returns false, and has no effect, if more than `appends` have been announced.
+    pub(crate) async fn finish(&self, appends: u64) -> Result<bool, ImportError> {
+        let condition = format!("attribute_exists({KEY}) AND (attribute_not_exists(appends) OR appends = :appends)");
+        let values = json!({ ":true": { "BOOL": true }, ":appends": { "N": appends.to_string() } });
+        self.update(self.header_key(), "SET finished = :true", &condition, values).await
     }
 
     pub(crate) async fn shards(&self, header: &Header) -> Result<States, ImportError> {
@@ -226,7 +242,7 @@ impl State {
     pub(crate) async fn save(&self, header: &Header, shard: ShardId, position: &Position) -> Result<(), ImportError> {
         let values = json!({ ":position": text(position), ":records": { "N": position.records().to_string() } });
         let update = "SET position = :position, records = :records";
-        self.update(self.shard_key(header, shard), update, "records <= :records", values).await
+        self.update(self.shard_key(header, shard), update, "records <= :records", values).await.map(drop)
     }
 
     pub(crate) async fn save_compared(

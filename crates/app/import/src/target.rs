@@ -11,6 +11,7 @@ use thalweg_proto::v1::ProducerTag;
 use thalweg_types::{RecordBatch, SequenceNumber, ShardId, StreamId};
 
 use crate::rules::layout::{Reshard, Shard, Shards};
+use crate::rules::lineage::ShardState;
 use crate::rules::record::Stamp;
 use crate::{ImportError, Parts};
 
@@ -45,10 +46,21 @@ impl<'p> Target<'p> {
         Target { parts, id, pages: ClusterSource::new(&parts.client, &parts.stream, id) }
     }
 
+    /// The usual remedy for a missing stream, to create it, does not apply during an import.
+    fn explained(&self, error: CallError) -> ImportError {
+        match error.reason() {
+            Some(Reason::StreamNotFound) => ImportError::conflict(
+                format!("stream `{}` was deleted during the import", self.parts.stream),
+                "to import it again from the start, run `thalweg import copy` with the same source options",
+            ),
+            _ => error.into(),
+        }
+    }
+
     /// Fails if the stream was recreated, or if its settings do not allow an import.
     pub(crate) async fn check(&self) -> Result<StreamDescription, ImportError> {
         let name = &self.parts.stream;
-        let stream = self.parts.client.streams().describe(name).await?;
+        let stream = self.parts.client.streams().describe(name).await.map_err(|error| self.explained(error))?;
         if stream.id != self.id {
             let cause = format!("stream `{name}` was deleted and created again during the import");
             return Err(ImportError::conflict(cause, "repeat the command to import into the new stream"));
@@ -67,7 +79,8 @@ impl<'p> Target<'p> {
     }
 
     pub(crate) async fn list(&self) -> Result<Shards, ImportError> {
-        let listed = self.parts.client.streams().list_shards(&self.parts.stream, ListShards::default()).await?;
+        let listed = self.parts.client.streams().list_shards(&self.parts.stream, ListShards::default()).await;
+        let listed = listed.map_err(|error| self.explained(error))?;
         let shards = listed.iter().map(|it| Shard {
             id: it.id,
             range: it.range,
@@ -118,6 +131,13 @@ impl<'p> Target<'p> {
 
     pub(crate) async fn is_empty(&self, shard: ShardId) -> Result<bool, ImportError> {
         Ok(self.first_batch(shard, 0..self.end(shard).await?).await?.is_empty())
+    }
+
+    /// The number of copied records that the shard no longer retains.
+    pub(crate) async fn dropped(&self, state: &ShardState) -> Result<u64, ImportError> {
+        let shard = state.pair.target;
+        let oldest = self.first_batch(shard, 0..self.end(shard).await?).await?;
+        Ok(oldest.first().and_then(Stamp::of).map_or(state.records(), |oldest| oldest.ordinal.saturating_sub(1)))
     }
 
     pub(crate) fn stamp(&self, record: &UserRecord) -> Result<Stamp, ImportError> {

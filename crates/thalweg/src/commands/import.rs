@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use thalweg_cli::moment;
 use thalweg_cli::signals::{asked_to_end, interruptible};
-use thalweg_cli::{moment, names};
 use thalweg_import::{
     CopyEnd, CopyUntil, Import, ImportError, MoveOptions, Options, Parts, Progress, SHARD_BYTES_PER_SECOND,
 };
@@ -124,8 +124,8 @@ pub(crate) struct ApplicationArgs {
     /// How long to wait for the copy to reach the checkpoints
     #[arg(long, value_name = "DURATION", default_value = "1min", value_parser = duration::parse)]
     wait: Duration,
-    /// URL of the source's DynamoDB [env: AWS_ENDPOINT_URL_DYNAMODB] [default: the source's endpoint, or that of AWS]
-    #[arg(long, value_name = "URL", value_parser = names::plain)]
+    /// URL of the source's DynamoDB [default: the source's endpoint, or that of AWS]
+    #[arg(long, value_name = "URL", value_parser = source::endpoint)]
     dynamodb_endpoint: Option<String>,
     #[command(flatten)]
     common: CommonArgs,
@@ -213,7 +213,7 @@ async fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     let stream = &args.stream;
     let session = Session::open(stream, &args.common, args.accept_loss, true).await?;
     let until = if args.no_follow { CopyUntil::CaughtUp } else { CopyUntil::Finished };
-    tell(&format!("source: {}", session.import.header().arn));
+    tell(&format!("source: {} at {}", session.import.header().arn, session.import.source_address()));
     let end = session.show(session.import.copy(until)).await?;
     let shards = session.import.shards().await?;
     report::shards(&shards, session.format)?;
@@ -243,14 +243,11 @@ async fn finish(args: FinishArgs) -> anyhow::Result<()> {
 async fn application(args: ApplicationArgs) -> anyhow::Result<()> {
     let session = Session::open(&args.stream, &args.common, false, false).await?;
     let dynamodb = session.settings.dynamodb(args.dynamodb_endpoint.as_deref(), &session.progress)?;
+    tell(&format!("source: table `{}` at {}", args.application, dynamodb.address()));
     let from = args.from.map(|from| moment::resolve("from", from, SystemClock.now()));
     let options = MoveOptions { idle: args.idle, wait: args.wait, from, replaces: args.replace };
     let moved = session.show(session.import.move_application(&dynamodb, &args.application, options)).await?;
-    report::leases(&moved, session.format)?;
-    tell(&format!(
-        "moved `{}`; its table at the source is unchanged\n next: start its workers with this cluster as the endpoint of \
-         both Kinesis and DynamoDB. With the source's DynamoDB, they would overwrite the checkpoints there",
-        args.application
-    ));
+    report::leases(&moved.leases, session.format)?;
+    report::moved(&args.application, &moved.unmoved_streams);
     Ok(())
 }

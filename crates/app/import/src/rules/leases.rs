@@ -45,6 +45,9 @@ impl Lease<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     Finished,
+    /// After all copied records. The source shard was closed after the import was finished, so the target shard may
+    /// continue with the records of producers.
+    AfterCopy,
     Oldest,
     After(SourceNumber),
     /// At its configured initial position, which the table does not contain.
@@ -60,11 +63,12 @@ pub(crate) enum Unfit {
     NotCopied(ShardId),
 }
 
-/// Where the application is in each paired shard.
+/// Where the application is in each paired shard. If the import `is_finished`, the copy will never reach further.
 pub(crate) fn starts(
     leases: &[Lease<'_>],
     source: &Shards,
     states: &States,
+    is_finished: bool,
 ) -> Result<BTreeMap<ShardId, Start>, Unfit> {
     let mut starts = BTreeMap::new();
     for lease in leases {
@@ -90,14 +94,16 @@ pub(crate) fn starts(
         };
         starts.insert(lease.shard, start);
     }
-    if let Some(unpaired) = starts.keys().find(|shard| !states.contains_key(shard)) {
+    if let Some(unpaired) = starts.keys().find(|shard| !is_finished && !states.contains_key(shard)) {
         return Err(Unfit::NotCopied(*unpaired));
     }
     // Parents have lower IDs than their children.
     let mut ancestors = BTreeSet::<ShardId>::new();
-    for (id, state) in states.iter().rev() {
-        if starts.contains_key(id) || ancestors.contains(id) {
-            ancestors.extend(&state.pair.parents);
+    let mut lineage = BTreeMap::from_iter(source.values().map(|shard| (shard.id, &shard.parents)));
+    lineage.extend(states.iter().map(|(id, state)| (*id, &state.pair.parents)));
+    for (id, parents) in lineage.into_iter().rev() {
+        if starts.contains_key(&id) || ancestors.contains(&id) {
+            ancestors.extend(parents);
         }
     }
     for (id, state) in states {
@@ -109,10 +115,18 @@ pub(crate) fn starts(
             None if parents().all(|start| *start == Start::Unknown) => Start::Unknown,
             None => Start::Oldest,
         };
-        if start == Start::Finished && !state.is_done {
+        if start == Start::Finished && !state.is_done && !is_finished {
             return Err(Unfit::NotCopied(*id));
         }
         starts.insert(*id, start);
+    }
+    if is_finished {
+        let resharded = BTreeSet::from_iter(states.values().flat_map(|state| &state.pair.parents));
+        starts.retain(|id, _| states.contains_key(id));
+        for (_, start) in starts.iter_mut().filter(|(id, start)| **start == Start::Finished && !resharded.contains(id))
+        {
+            *start = Start::AfterCopy;
+        }
     }
     Ok(starts)
 }
@@ -167,10 +181,19 @@ mod tests {
     use crate::rules::record::tests::number;
 
     fn starts_of(checkpoints: &[(u32, &str)], source: &Shards, states: &States) -> Result<Vec<Start>, Unfit> {
+        starts_when(false, checkpoints, source, states)
+    }
+
+    fn starts_when(
+        is_finished: bool,
+        checkpoints: &[(u32, &str)],
+        source: &Shards,
+        states: &States,
+    ) -> Result<Vec<Start>, Unfit> {
         let lease = |(shard, checkpoint): &(u32, &str)| json!({ "leaseKey": { "S": ShardId(*shard) }, "checkpoint": { "S": checkpoint } });
         let items = Vec::from_iter(checkpoints.iter().map(lease));
         let leases = Vec::from_iter(items.iter().filter_map(Lease::of));
-        Ok(starts(&leases, source, states)?.into_values().collect())
+        Ok(starts(&leases, source, states, is_finished)?.into_values().collect())
     }
 
     /// Shard 0 was split into 2 and 3, and then 3 and 1 were merged into 4.
@@ -227,6 +250,18 @@ mod tests {
         let (source, states) = resharded();
         let starts = starts_of(&[(0, "LATEST"), (1, "7")], &source, &states);
         assert_eq!(starts, Ok(vec![Unknown, After(number(7)), Unknown, Unknown, Oldest]));
+    }
+
+    #[test]
+    fn a_shard_that_was_closed_after_the_finish_continues_after_its_copy() {
+        use Start::{After, AfterCopy, Finished};
+        let (mut source, states) = resharded();
+        apply(&mut source, Reshard::Split { shard: ShardId(4), at: HashKey(9) });
+        let leases = [(2, "7"), (5, TRIM_HORIZON), (6, "8"), (4, SHARD_END)];
+        for leases in [&leases[..], &leases[..3]] {
+            let starts = starts_when(true, leases, &source, &states);
+            assert_eq!(starts, Ok(vec![Finished, Finished, After(number(7)), Finished, AfterCopy]));
+        }
     }
 
     #[test]

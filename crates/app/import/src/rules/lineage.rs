@@ -167,7 +167,7 @@ pub(crate) mod tests {
     use crate::rules::layout::tests::{apply, created, histories, open, prepared};
 
     fn state(pair: Pair, is_done: bool) -> (ShardId, ShardState) {
-        let position = Position { last: None, read_until: UnixMillis(0), retention_hours: 24 };
+        let position = Position::new(UnixMillis(0), 24);
         (pair.source, ShardState { pair, is_done, has_gap: false, position, compared: Compared::default() })
     }
 

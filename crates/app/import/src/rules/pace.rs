@@ -1,7 +1,8 @@
 //! Keeps the reads of one source shard within a share of its limits.
 //!
 //! GetRecords limits a page only by its number of records. After a page of 10 MB, AWS refuses all readers of the shard for
-//! five seconds, so the number follows from the size of the recent records.
+//! five seconds, so the number follows from the size of the recent records. A page is still too large if its
+//! records are much larger than those: any number that suffices for small records allows 10 MB of large ones.
 //!
 //! Holds: in any period, calls and bytes exceed their rates by no more than [`SLACK`] and one page.
 
@@ -124,6 +125,15 @@ mod tests {
         };
         assert!(shares(MIB as u64, 4_096, Duration::ZERO, until_batch_ends).0 > 0.95);
         assert!(shares(MIB as u64, 4_096, Duration::from_millis(900), |limit| limit).0 > 0.95);
+    }
+
+    #[test]
+    fn a_page_of_unexpectedly_large_records_is_paid_for_and_not_repeated() {
+        let mut pace = Pace::new(MIB as u64);
+        pace.charge(Duration::ZERO, 3_000, 30_000, false);
+        pace.charge(Duration::ZERO, 25, 10 * MIB, false);
+        assert!(pace.due() >= Duration::from_secs(10));
+        assert_eq!(pace.limit(pace.due()), 2);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use super::record::Stamp;
+use super::record::{SourceNumber, Stamp};
 
 /// Covers the difference between our clock and the source's, and the five minutes for which an iterator is valid.
 pub(crate) const MARGIN_MS: u64 = 10 * 60_000;
@@ -19,6 +19,11 @@ pub(crate) struct Position {
     pub(crate) read_until: UnixMillis,
     /// The source's retention period when it was last read. A later increase does not bring records back.
     pub(crate) retention_hours: u32,
+    /// Whether the user has accepted a gap after `last`, and no record has been copied since.
+    #[serde(default)]
+    pub(crate) is_in_gap: bool,
+    /// The last record that the user has agreed to skip, because it is too large.
+    pub(crate) skipped: Option<SourceNumber>,
 }
 
 /// The source's retention periods.
@@ -40,6 +45,11 @@ pub(crate) fn is_expiring(arrived: UnixMillis, now: UnixMillis, retention_hours:
 }
 
 impl Position {
+    /// Before the first record.
+    pub(crate) fn new(read_until: UnixMillis, retention_hours: u32) -> Position {
+        Position { last: None, read_until, retention_hours, is_in_gap: false, skipped: None }
+    }
+
     pub(crate) fn records(&self) -> u64 {
         self.last.as_ref().map_or(0, |last| last.ordinal)
     }
@@ -48,12 +58,15 @@ impl Position {
     pub(crate) fn advance(&mut self, last: Stamp) {
         self.read_until = last.arrived;
         self.last = Some(last);
+        self.is_in_gap = false;
     }
 
     /// Whether uncopied records may have expired, given that the source does not have the last copied record.
     pub(crate) fn may_have_lost(&self, now: UnixMillis, retention: Retention) -> bool {
         let hours = self.retention_hours.min(retention.current_hours);
-        let Some(last) = &self.last else { return self.read_until < horizon(now, hours) };
+        let Some(last) = self.last.as_ref().filter(|_| !self.is_in_gap) else {
+            return self.read_until < horizon(now, hours);
+        };
         // If retention does not explain why the record is gone, the source was trimmed to an unknown point.
         is_expiring(self.read_until, now, hours) || !is_expiring(last.arrived, now, hours.min(retention.first_hours))
     }
@@ -71,7 +84,7 @@ mod tests {
 
     fn position(last_hour: u64, read_hour: u64) -> Position {
         let last = Some(stamp(1, last_hour * HOUR));
-        Position { last, read_until: UnixMillis(read_hour * HOUR), retention_hours: 24 }
+        Position { last, ..Position::new(UnixMillis(read_hour * HOUR), 24) }
     }
 
     #[test]
@@ -85,6 +98,15 @@ mod tests {
     fn a_trim_and_a_late_increase_of_the_retention_are_both_losses() {
         assert!(position(190, 199).may_have_lost(UnixMillis(200 * HOUR), DAY));
         assert!(position(100, 170).may_have_lost(UnixMillis(200 * HOUR), Retention { current_hours: 168, ..DAY }));
+    }
+
+    #[test]
+    fn an_accepted_gap_is_not_reported_again_but_a_later_one_is() {
+        let mut accepted = Position { is_in_gap: true, ..position(190, 199) };
+        assert!(!accepted.may_have_lost(UnixMillis(200 * HOUR), DAY));
+        assert!(accepted.may_have_lost(UnixMillis(230 * HOUR), DAY));
+        accepted.advance(stamp(2, 199 * HOUR));
+        assert!(accepted.may_have_lost(UnixMillis(200 * HOUR), DAY));
     }
 
     proptest! {

@@ -39,6 +39,13 @@ impl TryFrom<String> for SourceNumber {
     }
 }
 
+impl SourceNumber {
+    /// Whether no record can follow `last` in a shard with this ending sequence number.
+    pub(crate) fn ends_at(&self, last: Option<&SourceNumber>) -> bool {
+        last.map_or(self.0 == "0", |last| last >= self)
+    }
+}
+
 impl Ord for SourceNumber {
     fn cmp(&self, other: &SourceNumber) -> Ordering {
         (self.0.len(), &self.0).cmp(&(other.0.len(), &other.0))

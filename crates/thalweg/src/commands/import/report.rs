@@ -13,7 +13,7 @@ use crate::output::{Listing, tell};
 pub(super) fn progress(status: &Status) -> String {
     let Status { step, records, expected_records, bytes, bytes_per_second, shards, lag, time_left, trouble } = status;
     if let Some(trouble) = trouble {
-        return format!("{step}: {trouble}; trying again");
+        return format!("{step}: {trouble}; still trying");
     }
     if *records == 0 && *shards == 0 {
         return (*step).to_owned();
@@ -107,6 +107,19 @@ pub(super) fn leases(moved: &[Moved], format: Format) -> std::io::Result<()> {
         listing.push(cells, object);
     }
     listing.print(format)
+}
+
+pub(super) fn moved(application: &str, unmoved_streams: &[String]) {
+    let next = match unmoved_streams {
+        [] => "start its workers with this cluster as the endpoint of Kinesis, DynamoDB and CloudWatch. With the source's \
+               DynamoDB, they would overwrite the checkpoints there"
+            .to_owned(),
+        streams => format!(
+            "it also reads {}, so keep its workers stopped, and repeat the command for each remaining stream",
+            visible(&streams.join(", "))
+        ),
+    };
+    tell(&format!("moved `{application}`; its table at the source is unchanged\n next: {next}"));
 }
 
 pub(super) fn warn_of_account(source_arn: &str, cluster_account: Option<&str>) {

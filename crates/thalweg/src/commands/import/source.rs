@@ -25,15 +25,15 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "STREAM")]
     source: Option<StreamArg>,
     /// Region of the source [env: AWS_REGION] [default: the saved one, or that of the ARN or the profile]
-    #[arg(long, value_name = "REGION", value_parser = names::plain)]
+    #[arg(long, alias = "region", value_name = "REGION", value_parser = names::plain)]
     source_region: Option<String>,
     /// URL of the source's Kinesis API [env: AWS_ENDPOINT_URL_KINESIS, AWS_ENDPOINT_URL] [default: the saved one, or that
     /// of AWS]
-    #[arg(long, value_name = "URL", value_parser = names::plain)]
+    #[arg(long, value_name = "URL", value_parser = endpoint)]
     source_endpoint: Option<String>,
     /// AWS profile with the credentials for the source [env: AWS_PROFILE] [default: AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY, or else the default profile]
-    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    #[arg(long, alias = "profile", value_name = "NAME", value_parser = names::plain)]
     source_profile: Option<String>,
 }
 
@@ -43,9 +43,18 @@ pub(super) struct SourceSettings {
     access: S3Access,
 }
 
+/// Parses the URL of a service. A guessed scheme could send a session token without encryption.
+pub(super) fn endpoint(given: &str) -> Result<String, String> {
+    let url = names::plain(given)?;
+    if url.contains("://") { Ok(url) } else { Err("begin the URL with http:// or https://".to_owned()) }
+}
+
 impl SourceArgs {
     pub(super) fn resolve(&self, target: &StreamArg, saved: Option<&Origin>) -> Result<SourceSettings, Failure> {
-        let named = self.source_profile.clone().or_else(|| variable("AWS_PROFILE"));
+        let named = self
+            .source_profile
+            .clone()
+            .or_else(|| ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].into_iter().find_map(variable));
         let profile = AwsProfile::read(named.as_deref().unwrap_or("default"));
         let mut access = s3_access(None)?;
         let has_key = access.key_id.is_some() && access.secret.is_some();
@@ -59,13 +68,12 @@ impl SourceArgs {
         let given = self.source.as_ref().or(saved.is_none().then_some(target));
         let arn = given.and_then(StreamArg::arn);
         let stream = arn.map(ToString::to_string).or_else(|| Some(given?.local().to_owned()));
-        let endpoint = self.source_endpoint.clone().or_else(|| match saved {
-            Some(saved) => saved.endpoint.clone(),
-            None => ["AWS_ENDPOINT_URL_KINESIS", "AWS_ENDPOINT_URL"]
-                .into_iter()
-                .find_map(variable)
-                .or_else(|| profile.setting("endpoint_url")),
-        });
+        let in_environment = ["AWS_ENDPOINT_URL_KINESIS", "AWS_ENDPOINT_URL"].into_iter().find_map(variable);
+        let endpoint = match (self.source_endpoint.clone(), saved, in_environment) {
+            (Some(url), _, _) | (None, None, Some(url)) => Some(url),
+            (None, Some(saved), _) => saved.endpoint.clone(),
+            (None, None, None) => profile.kinesis_endpoint()?,
+        };
         let region = (self.source_region.clone())
             .or_else(|| Some(arn?.region.clone()))
             .or_else(|| Some(saved?.region.clone()))
@@ -95,16 +103,18 @@ impl SourceSettings {
         Ok(Source::new(self.origin.clone(), Service::new(AwsApi::KINESIS, access, progress.clone())?))
     }
 
-    /// Emulators serve all APIs at one endpoint, but AWS does not.
+    /// Emulators serve all APIs at one endpoint, but AWS does not. `AWS_ENDPOINT_URL_DYNAMODB` is ignored, because it
+    /// points at the cluster as soon as the first application has moved.
     pub(super) fn dynamodb(&self, given: Option<&str>, progress: &Arc<Progress>) -> Result<Service, ImportError> {
         let shared =
             self.origin.endpoint.clone().filter(|url| !url.contains(".amazonaws.") && !url.contains(".api.aws"));
-        let endpoint = given.map(str::to_owned).or_else(|| variable("AWS_ENDPOINT_URL_DYNAMODB")).or(shared);
+        let endpoint = given.map(str::to_owned).or(shared);
         Service::new(AwsApi::DYNAMODB, S3Access { endpoint, ..self.access.clone() }, progress.clone())
     }
 }
 
 /// A file of AWS, and the section that a profile has in it.
+#[derive(Clone)]
 struct Section {
     path: PathBuf,
     text: String,
@@ -127,12 +137,26 @@ impl Section {
             .is_some_and(|(name, _)| name.trim() == self.name)
     }
 
-    /// Indented lines belong to a nested setting, such as that of one service.
-    fn setting(&self, name: &str) -> Option<String> {
+    fn exists(&self) -> bool {
+        self.text.lines().any(|line| self.is_heading(line))
+    }
+
+    /// The names and values. A name keeps its indentation, which marks a nested setting.
+    fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         let lines = self.text.lines().skip_while(|line| !self.is_heading(line)).skip(1);
-        let mut settings =
-            lines.take_while(|line| !line.trim_start().starts_with('[')).filter_map(|line| line.split_once('='));
-        settings.find(|(given, _)| given.trim_end() == name).map(|(_, value)| value.trim().to_owned())
+        let lines = lines.take_while(|line| !line.trim_start().starts_with('['));
+        let settings = lines.filter(|line| !line.starts_with(['#', ';'])).filter_map(|line| line.split_once('='));
+        settings.map(|(name, value)| (name.trim_end(), value.trim()))
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.settings().find(|(given, _)| *given == name).map(|(_, value)| value.to_owned())
+    }
+
+    fn nested_setting(&self, parent: &str, name: &str) -> Option<String> {
+        let following = self.settings().skip_while(|(given, _)| *given != parent).skip(1);
+        let mut nested = following.take_while(|(given, _)| given.starts_with(char::is_whitespace));
+        nested.find(|(given, _)| given.trim_start() == name).map(|(_, value)| value.to_owned())
     }
 
     fn key(&self) -> Option<KeySource> {
@@ -159,10 +183,24 @@ impl AwsProfile {
         self.credentials.setting(name).or_else(|| self.config.setting(name))
     }
 
+    /// The endpoint in the profile's `services` section, or else the one for all services.
+    fn kinesis_endpoint(&self) -> Result<Option<String>, Failure> {
+        let Some(name) = self.setting("services") else { return Ok(self.setting("endpoint_url")) };
+        let services = Section { name: format!("services {name}"), ..self.config.clone() };
+        if !services.exists() {
+            return Err(Failure::usage(format!(
+                "the AWS profile refers to the section [{}], which is not in {}: add it, or specify --source-endpoint",
+                thalweg_types::visible(&services.name),
+                services.path.display()
+            )));
+        }
+        Ok(services.nested_setting("kinesis", "endpoint_url").or_else(|| self.setting("endpoint_url")))
+    }
+
     /// The AWS CLI handles single sign-on, assumed roles, and the roles of instances and containers.
     fn key_source(&self, is_named: bool) -> Result<KeySource, Failure> {
         let name = &self.credentials.name;
-        let exists = [&self.credentials, &self.config].iter().any(|it| it.text.lines().any(|line| it.is_heading(line)));
+        let exists = self.credentials.exists() || self.config.exists();
         if is_named && !exists {
             return Err(Failure::usage(format!(
                 "there is no AWS profile `{}` in {} or {}",
@@ -183,11 +221,26 @@ impl AwsProfile {
 mod tests {
     use super::*;
 
-    fn key_source(credentials: &str, config: &str) -> Result<KeySource, Failure> {
+    fn profile(credentials: &str, config: &str) -> AwsProfile {
         let section =
             |file: &str, text: &str, name: &str| Section { path: file.into(), text: text.into(), name: name.into() };
         let credentials = section("credentials", credentials, "prod");
-        AwsProfile { credentials, config: section("config", config, "profile prod") }.key_source(true)
+        AwsProfile { credentials, config: section("config", config, "profile prod") }
+    }
+
+    fn key_source(credentials: &str, config: &str) -> Result<KeySource, Failure> {
+        profile(credentials, config).key_source(true)
+    }
+
+    #[test]
+    fn the_endpoint_of_kinesis_in_a_services_section_comes_before_the_general_one() {
+        let endpoint = |services: &str| {
+            profile("", &format!("[profile prod]\nservices = local\nendpoint_url = all\n{services}")).kinesis_endpoint()
+        };
+        let both = "[services local]\ns3 =\n  endpoint_url = s3\nkinesis =\n# a = b\n  endpoint_url = own";
+        assert_eq!(endpoint(both).unwrap().unwrap(), "own");
+        assert_eq!(endpoint("[services local]\nkinesis =\ns3 =\n  endpoint_url = s3").unwrap().unwrap(), "all");
+        assert!(endpoint("[services other]").unwrap_err().to_string().contains("[services local]"));
     }
 
     #[test]
