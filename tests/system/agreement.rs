@@ -172,7 +172,7 @@ async fn a_replica_with_another_reader_position_is_reported_through_a_failover_u
     let [id, secret] = ["id", "secret"].map(|field| created[field].as_str().unwrap());
     std::fs::write(&team.key_file, format!("aws_access_key_id = {id}\naws_secret_access_key = {secret}\n")).unwrap();
     team.await_agreement().await;
-    assert!(!team.await_alarm().await.contains("orders"));
+    assert_eq!(team.alarms(), Some(Vec::new()), "the stream belongs to another team");
     assert_eq!(team.ok("admin replicas ls -o json").stdout, "");
     assert_ne!(team.run("admin replicas ls --stream orders").code, 0);
     let as_team = client.with_credentials(Credentials::new(id, Secret::new(secret)));
