@@ -11,11 +11,10 @@ const INDEX: &str = "raft_index";
 pub(crate) type Exception = (&'static str, &'static [&'static str], &'static str);
 
 pub(crate) const EXCEPTIONS: &[Exception] = &[
-    ("api/aws-api/src/actions/get_records.rs", &[RECORD, INDEX], "returns one page and the iterator after it"),
+    ("api/aws-api/src/actions/get_records/parts.rs", &[INDEX], "returns one page and the position after it"),
     ("api/aws-api/src/actions/get_shard_iterator.rs", &[INDEX], "shard iterators contain an index"),
     ("api/aws-api/src/actions/put_record.rs", &[INDEX], "updates the cached end of the shard"),
-    ("api/aws-api/src/conversions/present.rs", &[RECORD], "Kinesis records have no headers"),
-    ("api/aws-api/src/conversions/read.rs", &[RECORD, POSITION], "converts shard iterators and measures pages"),
+    ("api/aws-api/src/conversions/read.rs", &[POSITION], "converts shard iterators"),
     ("api/aws-api/src/resources/shard_ends.rs", &[INDEX], "compares a number with the end of its shard"),
     ("api/console/src/browse/place.rs", &[INDEX], "links contain the index of a record"),
     ("api/kafka/src/groups/commits.rs", &[INDEX], "converts a cursor to an offset"),
