@@ -62,9 +62,8 @@ fn damaged_or_oversized_elements_are_reported() {
 fn a_json_lines_file_that_holds_one_document_is_not_cut_silently() {
     assert_eq!(records("a.jsonl", "[\n  {\"a\": 1},\n  {\"a\": 2}\n]\n"), ["2 {\"a\":1}", "3 {\"a\":2}"]);
     assert_eq!(records("a.ndjson", "{\n  \"a\": 1\n}\n"), ["1 {\"a\":1}"]);
-    for damaged in ["[\n{\"a\":1},\n]\n", "[\n{\"a\":1},\n"] {
-        assert!(records("a.jsonl", damaged).last().unwrap().ends_with('!'), "{damaged}");
-    }
+    assert_eq!(records("a.jsonl", "[\n{\"a\":1},\n]\n"), ["2 {\"a\":1}"], "a trailing comma loses nothing");
+    assert!(records("a.jsonl", "[\n{\"a\":1},\n").last().unwrap().ends_with('!'), "the end is missing");
     let is_doubtful = |text: &str, is_whole| doubt(text.as_bytes(), is_whole, SavedAs::Marked).is_some();
     assert!(is_doubtful("[{\"a\": 1}, {\"a\": 2}]\n", true) && is_doubtful("[\n  {\"a\": 1},\n", false));
     for lines in ["[{\"a\": 1}]\n[{\"a\": 2}]\n", "{\"a\": 1}\n{\"a\"", "[INFO] up\n[INFO] down\n", "1\n2\n", ""] {
