@@ -21,7 +21,7 @@ MEASURED_SECONDS = 15
 LIGHT_RECORD = b"twenty bytes of data"
 PROMPT_SECONDS = 5
 # Half would be fair, but a reader that receives large pages shifts the result of so short a measurement.
-PART_MIN = 0.2
+PART_MIN = 0.3
 PAIRS = [
     (floods.native_tail, floods.kafka_fetch),
     (floods.native_tail, floods.kinesis_get),

@@ -1,8 +1,10 @@
 """No method of any API shows team A the name of a stream of team B, or whether such a stream exists."""
 
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import count
 
 import pytest
 
@@ -13,6 +15,9 @@ from teams import Node
 STREAMS_OF_B = re.compile(rb"team-b-(?:records|camera|hose)")
 # The IDs of requests and of Kafka's group members.
 RANDOM_ID = re.compile(rb"[0-9a-f-]{32,36}")
+
+# Kafka's epochs count the seconds since the start of 2026.
+EPOCHS_SINCE = 1_767_225_600
 
 
 @pytest.fixture(scope="module")
@@ -38,12 +43,17 @@ def responses(team, requests):
     def response_to(method, names):
         return method.send(team.address, team.key, method.prepare(filled(method.fields, PLAUSIBLE | names)))
 
+    # A heartbeat adds a member to its group, which would change other responses while they are being requested.
+    joins = {nth: response_to(*it) for nth, it in enumerate(requests) if "ConsumerGroupHeartbeat" in it[0].name}
     with ThreadPoolExecutor(24) as threads:
-        return list(threads.map(response_to, *zip(*requests, strict=True)))
+        return list(threads.map(lambda nth, it: joins.get(nth) or response_to(*it), count(), requests))
 
 
 def normalized(response):
     """The metadata of a gRPC error is in random order."""
+    now = int(time.time()) - EPOCHS_SINCE
+    for epoch in range(now - 600, now + 60):
+        response = response.replace(epoch.to_bytes(4, "big"), b"")
     return sorted(RANDOM_ID.sub(b"", response))
 
 
