@@ -43,7 +43,7 @@ def kinesis_flood(team):
     team.aws("kinesis").put_record(StreamName=team.stream, PartitionKey="k", Data=RECORD)
 
 
-@clients(40)
+@clients(80)
 def kinesis_unread_pages(team):
     send_and_stall(team, kinesis_request(team.address, team.key, "GetRecords", ShardIterator=team.iterator()))
 
