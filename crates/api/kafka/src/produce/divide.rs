@@ -96,7 +96,7 @@ impl Division<'_> {
 
     /// Names the records without a key. The list is never larger than the batch, which may be highly compressed.
     fn key_is_missing(&self, batch: &Batch, unpacked: &[u8]) -> Failure {
-        let named_max = NAMED_RECORDS_MAX.min(batch.sent_bytes() / size_of::<i32>());
+        let named_max = NAMED_RECORDS_MAX.min(batch.packed_bytes() / size_of::<i32>());
         let mut records = Vec::new();
         let mut index = 0;
         // A malformed record ends the list, and the batch is refused either way.

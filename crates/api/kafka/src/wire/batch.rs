@@ -164,11 +164,6 @@ impl Batch {
         payload_bytes(self.records.len(), self.record_count)
     }
 
-    /// The size of its records in the request.
-    pub(crate) fn sent_bytes(&self) -> usize {
-        self.records.len()
-    }
-
     /// Visits all records with their headers, up to the first failure.
     pub(crate) fn each<'r>(
         &self,
