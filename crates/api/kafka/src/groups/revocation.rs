@@ -74,7 +74,7 @@ impl Kafka {
     async fn consumer_denial(&self, caller: &Caller, group: &str, topics: &BTreeSet<StreamName>) -> Option<String> {
         for topic in topics {
             consume_budget().await;
-            if let Some(why) = self.group_denial(caller, group, topic) {
+            if let Some(why) = self.topic_denial(caller, group, topic) {
                 return Some(why);
             }
         }
@@ -83,7 +83,7 @@ impl Kafka {
 
     /// Why a topic of a group keeps a caller out of the group. A topic that only the caller's own patterns have matched does
     /// not: their next heartbeats drop it, and clients treat a refusal as final.
-    pub(super) fn group_denial(&self, caller: &Caller, group: &str, topic: &StreamName) -> Option<String> {
+    pub(super) fn topic_denial(&self, caller: &Caller, group: &str, topic: &StreamName) -> Option<String> {
         let is_only_matched = || self.with_group(group, |group, _| Ok(group.is_only_matched_by(&caller.key, topic)));
         self.read_denial(caller, Some(topic)).filter(|_| !is_only_matched().unwrap_or(false))
     }

@@ -101,7 +101,7 @@ impl Session {
         self.permit_group(name)?;
         check_name(name)?;
         let permit = |topic: &StreamName| match self.caller() {
-            Ok(Some(caller)) if self.front.group_denial(caller, name, topic).is_none() => Ok(()),
+            Ok(Some(caller)) if self.front.topic_denial(caller, name, topic).is_none() => Ok(()),
             _ => self.permit(Code::GroupDenied, READ_RECORDS, Some(topic)),
         };
         self.in_group_if(name, permit, step)
