@@ -59,6 +59,11 @@ impl SavedStream {
         definition
     }
 
+    /// Its definition without its jobs, which needs no copy.
+    pub fn definition_without_jobs(&self) -> &StreamDefinition {
+        &self.content.definition
+    }
+
     /// A standby loads streams by falling rank, so that output arrives before the positions that stand for it.
     pub fn rank(&self) -> Rank {
         // Loading also applies deletions, with which Kafka Streams marks records as processed.

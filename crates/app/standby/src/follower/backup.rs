@@ -198,7 +198,8 @@ impl Follower<'_> {
             // Otherwise the catalog refuses, and says why.
             let _ = tokio::time::timeout(DELETION_TIMEOUT, is_free).await;
         }
-        if !exists || catalog.standby_stream(source).is_none_or(|known| known.sha256 != stream.sha256) {
+        let has_changed = catalog.standby_stream(source).is_none_or(|known| known.sha256 != stream.sha256);
+        if !exists || has_changed || catalog.lacks_followed_origin(saved.definition_without_jobs()) {
             let loaded = |id| self.loaded.lock().get(&catalog.followed_stream(source)?.shards.get(id)?.group).copied();
             let known = catalog.standby_stream(source).map(|known| Positions::decode(&known.positions));
             let known = known.transpose()?.unwrap_or_default();

@@ -25,8 +25,14 @@ impl Catalog {
         placement: &[Vec<NodeId>],
     ) -> Outcome {
         let known = self.followed_stream(definition.id).cloned();
-        if known.is_some() && self.standby_stream(definition.id).is_some_and(|known| known.sha256 == sha256) {
-            return Ok(Applied::Unchanged);
+        if let Some(known) = &known
+            && self.standby_stream(definition.id).is_some_and(|known| known.sha256 == sha256)
+        {
+            if !self.lacks_followed_origin(definition) {
+                return Ok(Applied::Unchanged);
+            }
+            self.streams.insert(Stream { origin: self.inherited_origin(definition), ..Stream::clone(known) });
+            return Ok(Applied::Changed);
         }
         self.check_followed(definition, known.as_deref(), placement)?;
         let id = match &known {

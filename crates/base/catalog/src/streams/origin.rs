@@ -45,6 +45,12 @@ impl Catalog {
         is_saved.then(|| TopicOrigin { cluster: cluster.to_owned(), stream: id, name: stream.name.clone() })
     }
 
+    /// Whether a standby has loaded a stream before its own nodes knew origins, and can now store the origin.
+    pub fn lacks_followed_origin(&self, definition: &StreamDefinition) -> bool {
+        let is_missing = self.followed_stream(definition.id).is_some_and(|stream| stream.origin.is_none());
+        is_missing && self.inherited_origin(definition).is_some()
+    }
+
     /// The origin of a stream that is loaded from a definition. Nodes of an earlier release ignore it.
     pub(crate) fn inherited_origin(&self, definition: &StreamDefinition) -> Option<TopicOrigin> {
         let origin = definition.origin.as_ref().filter(|origin| origin.name == definition.name)?;

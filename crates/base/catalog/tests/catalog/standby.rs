@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_catalog::{
     Applied, BackupMark, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, NodeChange, Outcome, Refusal,
     RetentionGrace, ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase, StorageAddress,
-    StreamDefinition, StreamStatus,
+    StreamDefinition, StreamStatus, TopicOrigin,
 };
 use thalweg_types::{GroupId, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -210,5 +210,33 @@ fn a_standby_knows_that_it_lacks_records_that_were_hidden_at_its_first_load() {
             catalog.streams_lacking_recalled().count() > 0
         });
         assert_eq!(lacks, [false, !had_them, false]);
+    }
+}
+
+#[test]
+fn a_topic_keeps_its_origin_through_a_failover_whichever_site_was_upgraded_first() {
+    let raise = Command::RaiseFeatureLevel { to: FeatureLevel::TOPIC_IDS };
+    let origin = TopicOrigin { cluster: "source".to_owned(), stream: StreamId(1), name: name("s") };
+    let definition = StreamDefinition { origin: Some(origin.clone()), ..of(&cluster_with_stream(2)) };
+    for is_upgraded_first in [true, false] {
+        let mut catalog = standby();
+        if is_upgraded_first {
+            catalog.apply(&raise).unwrap();
+        }
+        define(&mut catalog, definition.clone(), 1).unwrap();
+        let logs = groups(&catalog);
+        catalog.apply(&raise).unwrap();
+        assert_eq!(catalog.lacks_followed_origin(&definition), !is_upgraded_first);
+        define(&mut catalog, definition.clone(), 1).unwrap();
+        assert_eq!(define(&mut catalog, definition.clone(), 1), Ok(Applied::Unchanged));
+        assert_eq!(groups(&catalog), logs);
+        loaded(&mut catalog, 1, 0);
+        let open = StandbyChange::OpenStream { source: definition.id, ends: BTreeMap::new() };
+        for step in
+            [StandbyChange::Open { force: false }, StandbyChange::Seal { unread: None }, open, StandbyChange::Opened]
+        {
+            change(&mut catalog, step).unwrap();
+        }
+        assert_eq!(catalog.origin_of(stream(&catalog)), ("source", origin.stream));
     }
 }
