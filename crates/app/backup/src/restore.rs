@@ -65,8 +65,8 @@ pub struct Restored {
     pub retention_hours: u32,
     /// What was left out because it is damaged or missing.
     pub left_out: Vec<LeftOut>,
-    /// Why the cluster may be unable to decrypt the records that AWS KMS protects.
-    pub key_warning: Option<String>,
+    /// Why the cluster may be unable to decrypt the records that AWS KMS protects, or running clients to continue.
+    pub warnings: Vec<String>,
 }
 
 impl Restored {
@@ -225,8 +225,16 @@ pub(crate) async fn restore_content(
     };
     let offset_gap = offset_gap.filter(|_| definition.settings.partitions.is_some());
     client.backups().end_restore_with_offset_gap(&restore.name, stream.id, offset_gap).await?;
+    let is_new_topic = definition.settings.partitions.is_some() && definition.origin.is_none();
+    let id_warning = is_new_topic.then(|| {
+        format!(
+            "`{}` has a new Kafka topic ID, because the former ID was not saved: restart the clients that report \
+             UNKNOWN_TOPIC_ID",
+            restore.name
+        )
+    });
     Ok(Restored {
-        key_warning: data_keys.check(client, &restore.name).await,
+        warnings: data_keys.check(client, &restore.name).await.into_iter().chain(id_warning).collect(),
         name: restore.name,
         records: loaded.iter().map(|shard| shard.records).sum(),
         expired_records: loaded.iter().map(|shard| shard.expired_records).sum(),

@@ -233,8 +233,8 @@ async fn tell_if_replicating(client: &Client) {
 
 /// Names the records of the backup that cannot be read now.
 fn tell_missing(restored: &Restored) {
-    let Restored { name, records, expired_records, retention_hours, left_out, key_warning } = restored;
-    if let Some(warning) = key_warning {
+    let Restored { name, records, expired_records, retention_hours, left_out, warnings } = restored;
+    for warning in warnings {
         tell(&format!("warning: {warning}"));
     }
     if *expired_records > 0 {

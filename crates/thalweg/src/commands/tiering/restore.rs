@@ -174,8 +174,8 @@ fn list(found: &[FoundStream], format: Format) -> anyhow::Result<()> {
 }
 
 fn show(found: &FoundStream, restored: &Restored, format: Format) -> anyhow::Result<()> {
-    let Restored { name, records, expired_records, retention_hours, left_out, key_warning } = restored;
-    if let Some(warning) = key_warning {
+    let Restored { name, records, expired_records, retention_hours, left_out, warnings } = restored;
+    for warning in warnings {
         tell(&format!("warning: {warning}"));
     }
     let newest = human::instant(found.newest);
