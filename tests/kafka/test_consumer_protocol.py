@@ -175,6 +175,21 @@ def test_a_pattern_follows_new_topics_and_partitions(cluster):
         members.await_shares(8)
 
 
+def test_the_deletion_of_one_topic_does_not_disturb_the_others(cluster):
+    topic = Topic(cluster, 2).create()
+    deleted = Topic(cluster, 3, f"{topic.name}-eu").create()
+    with Members(topic) as members:
+        member, revoked = members.enter_context(topic.consumer(settings=NEW)), []
+        member.subscribe([f"^{topic.name}(-.*)?"], on_revoke=lambda _, places: revoked.extend(places))
+        members.running.append(member)
+        members.await_shares(5)
+        members.await_records(deleted.write(numbered(range(9))))
+        cluster.run("stream", "delete", deleted.name, "--yes")
+        eventually(lambda: member.poll(0.1) is None and len(member.assignment()) == topic.partitions)
+        assert {place.topic for place in revoked} == {deleted.name}
+        members.await_records(topic.write(numbered(range(9, 18))))
+
+
 def test_tools_show_the_group_and_seek_moves_it(topic):
     cluster, written = topic.cluster, topic.write(numbered(range(30)))
     with Members(topic) as members:

@@ -24,6 +24,7 @@ mod group;
 mod heartbeats;
 mod membership;
 mod refused;
+mod registry;
 mod revocation;
 mod rights;
 
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_catalog::Catalog;
 use thalweg_types::{Partition, StreamName, UnixMillis};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -44,6 +46,7 @@ use expiry::LastUse;
 use group::{Group, Incarnation, Now, TAKEOVER};
 pub use refused::RefusedCommit;
 use refused::RefusedCommits;
+use registry::Unused;
 
 /// How often the timeouts of members are checked, while there are any.
 const TICK: Duration = Duration::from_millis(100);
@@ -64,12 +67,15 @@ struct Tenure {
     since: Instant,
     /// That of the catalog when it began.
     revision: u64,
+    /// That catalog, until the takeover has ended.
+    inherited: Option<Arc<Catalog>>,
     groups: BTreeMap<String, Group>,
     /// The groups that have lost their last member during the takeover.
     emptied: BTreeSet<String>,
     /// When the timeouts were last checked, or the first group received a member.
     ticked: Instant,
     used: LastUse,
+    unused: Unused,
     refused: RefusedCommits,
 }
 
@@ -144,18 +150,37 @@ impl Kafka {
     pub async fn coordinate(self: Arc<Self>) {
         let mut leads = self.parts.node.leads_controller.clone();
         while leads.wait_for(|leads| *leads).await.is_ok() {
-            let revision = self.parts.node.catalog.borrow().revision();
-            *self.coordinator.tenure.lock() = Some(Tenure::new(revision));
             tokio::select! {
                 biased;
                 _ = async { leads.wait_for(|leads| !*leads).await.is_ok() } => {}
-                () = self.watch_members() => {}
-                () = self.expire_groups() => {}
-                () = self.expel_revoked_members() => {}
+                () = self.serve_tenure() => {}
             }
             // Members that wait for an answer are told to find the next coordinator.
             *self.coordinator.tenure.lock() = None;
         }
+    }
+
+    async fn serve_tenure(&self) {
+        // This node's copy may still lack the last registration of the previous coordinator.
+        let catalog = loop {
+            match self.parts.node.confirmed_catalog().await {
+                Ok(catalog) => break catalog,
+                Err(_) => sleep(TICK).await,
+            }
+        };
+        *self.coordinator.tenure.lock() = Some(Tenure::new(catalog));
+        let end_takeover = async {
+            sleep(TAKEOVER).await;
+            self.coordinator.tenure.lock().iter_mut().for_each(|tenure| tenure.inherited = None);
+        };
+        tokio::join!(
+            biased;
+            self.watch_members(),
+            self.expire_groups(),
+            self.expel_revoked_members(),
+            self.remove_unused_registrations(),
+            end_takeover,
+        );
     }
 
     async fn watch_members(&self) {
@@ -193,6 +218,7 @@ impl Kafka {
             generation: i32::try_from(secs).unwrap_or(0),
             is_taking_over: tenure.since.elapsed() < TAKEOVER,
             had_offsets: false,
+            had_consumers: false,
             coordinator_since: tenure.since,
         }
     }
@@ -225,16 +251,17 @@ impl Kafka {
         let began = self.parts.node.clock.now().minus_ms(tenure.since.elapsed().as_millis() as u64);
         let created = |stream| Some(catalog.stream(stream)?.groups.get(name)?.created_at);
         now.had_offsets = saved.iter().any(|(stream, it)| *it <= tenure.revision || created(stream) < Some(began));
+        now.had_consumers = tenure.inherited.as_ref().is_some_and(|catalog| catalog.assigned_group(name).is_some());
         // Its commit must not undo a move, or a dismissal by this coordinator.
         now.is_taking_over &=
             !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
+        let incarnation_of = |topic: &StreamName| {
+            let stream = catalog.stream(topic)?;
+            Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
+        };
         if let Some(group) = tenure.groups.get_mut(name) {
             if group.followed != Some(catalog.revision()) {
-                group.follow(generation);
-                group.follow_topics(|topic| {
-                    let stream = catalog.stream(topic)?;
-                    Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
-                });
+                group.follow(generation, incarnation_of);
                 let topics = group.topics().clone();
                 group.set_layout(|| heartbeats::layout_of(&catalog, &*topics));
                 group.followed = Some(catalog.revision());
@@ -251,7 +278,7 @@ impl Kafka {
                     shares.tenant
                 )));
             }
-            group.follow(generation);
+            group.follow(generation, incarnation_of);
             if tenure.groups.is_empty() {
                 tenure.ticked = now.at;
             }
@@ -263,16 +290,18 @@ impl Kafka {
 }
 
 impl Tenure {
-    fn new(revision: u64) -> Tenure {
+    fn new(catalog: Arc<Catalog>) -> Tenure {
         let now = Instant::now();
         Tenure {
             since: now,
-            revision,
+            revision: catalog.revision(),
             groups: BTreeMap::new(),
             emptied: BTreeSet::new(),
             ticked: now,
             used: LastUse::default(),
+            unused: Unused::all_of(&catalog),
             refused: RefusedCommits::default(),
+            inherited: Some(catalog),
         }
     }
 

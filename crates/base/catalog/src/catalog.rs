@@ -85,6 +85,8 @@ pub struct Catalog {
     pub(crate) movement: Movement,
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub(crate) set_aside: OrdSet<SetAsideReplica>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) assigned_groups: OrdMap<String, u64>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -160,6 +162,7 @@ impl Default for Catalog {
             backup_schedule: None,
             standby: None,
             standby_streams: OrdMap::new(),
+            assigned_groups: OrdMap::new(),
             ownership: Arc::default(),
             rollback: None,
             movement: Movement::default(),

@@ -8,6 +8,7 @@
 //! invalidated its plan by then, it is refused as a whole.
 
 mod new_stream;
+mod replicas_seen;
 mod reshard_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +18,13 @@ use thalweg_types::{NodeId, Partitions, SequenceNumber, ShardId, StreamId, Strea
 
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::{
-    AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, EncryptionChange, FeatureLevel, Function, GroupStart,
-    Incident, JobChange, KeyChange, MovementPatch, NodeChange, NodeRegistration, OwnershipChange, Place, QuotaChange,
-    ReshardId, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch,
-    TableSchema, TieringChange,
+    AccessKey, AccountPatch, AssignedGroupChange, ConsumerPatch, ConsumerRef, Demands, EncryptionChange, FeatureLevel,
+    Function, GroupStart, Incident, JobChange, KeyChange, MovementPatch, NodeChange, NodeRegistration, OwnershipChange,
+    Place, QuotaChange, ReshardId, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition,
+    StreamNote, StreamPatch, TableSchema, TieringChange,
 };
 pub use new_stream::NewStream;
+pub use replicas_seen::ReplicasSeen;
 pub use reshard_kind::{ReshardCause, ReshardKind};
 
 /// A change of the catalog. It is applied completely or refused.
@@ -460,6 +462,8 @@ pub enum Command {
         /// The proposer's clock.
         now: UnixMillis,
     },
+    /// Records which of Kafka's groups may have members of the consumer protocol.
+    ChangeAssignedGroups(AssignedGroupChange),
     /// Closes the parents and opens the children, in one step. This is the only change of a reshard that
     /// clients see.
     FlipReshard {
@@ -567,24 +571,6 @@ pub enum Command {
         /// The observed replicas.
         seen: ReplicasSeen,
     },
-}
-
-/// Whether the replicas on one node, or the replicas that have no node, are present.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicasSeen {
-    /// The node; `None` for replicas that streams want although there are too few nodes.
-    pub node: Option<NodeId>,
-    /// Number of shards that lack this replica; 0 if all have it again.
-    pub missing: u32,
-    /// Whether the node is out of contact. Otherwise its replicas have not caught up yet.
-    pub silent: bool,
-    /// Replicas that are wanted, of the affected shard with the fewest present ones. `None` in logs of versions that
-    /// did not count them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub wanted: Option<u32>,
-    /// Those of them that are present.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub present: Option<u32>,
 }
 
 /// The direction in which a caller expects to change the retention.

@@ -4,6 +4,7 @@
 //! Holds: generations are revisions of the catalog, so that a group that is moved, or is created again under the same
 //! name, has a higher one than before.
 
+pub(crate) mod assigned;
 pub(crate) mod kafka;
 
 use std::collections::BTreeMap;

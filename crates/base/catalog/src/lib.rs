@@ -75,6 +75,7 @@ pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };
 pub use findings::{FieldSightings, Finding, Findings};
+pub use groups::assigned::{ASSIGNED_GROUPS_MAX, AssignedGroupChange};
 pub use groups::kafka::{
     KAFKA_GROUPS_MAX, KAFKA_GROUPS_PER_KEY_MAX, check_kafka_group_name, is_job_group, kafka_group_level,
 };

@@ -10,11 +10,11 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
-    AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, EncryptionChange, Function, GroupStart,
-    GroupTrouble, HandledRecords, Incident, JobChange, KeyChange, MovementPatch, NewStream, NodeChange,
-    OwnershipChange, Place, QuotaChange, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange,
-    Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement,
-    scale,
+    AccessKey, AccountPatch, AssignedGroupChange, Catalog, Command, ConsumerPatch, ConsumerRef, EncryptionChange,
+    Function, GroupStart, GroupTrouble, HandledRecords, Incident, JobChange, KeyChange, MovementPatch, NewStream,
+    NodeChange, OwnershipChange, Place, QuotaChange, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules,
+    ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema,
+    TieringChange, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -116,6 +116,8 @@ pub enum CatalogOperation {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         creator: Option<String>,
     },
+    /// Records which of Kafka's groups may have members of the consumer protocol.
+    ChangeAssignedGroups(AssignedGroupChange),
     /// Moves a consumer group to another position.
     SeekGroup {
         stream: StreamName,
@@ -229,6 +231,7 @@ impl CatalogOperation {
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
             | CatalogOperation::CreateKafkaGroup { .. }
+            | CatalogOperation::ChangeAssignedGroups(_)
             | CatalogOperation::ReleaseAncestors { .. }
             | CatalogOperation::NoteGroup { .. }
             | CatalogOperation::TrimStream { .. }
@@ -377,6 +380,7 @@ impl CatalogOperation {
                 let creator = creator.filter(|_| catalog.feature_level() >= crate::FeatureLevel::CREATORS);
                 Command::CreateKafkaGroup { stream, group, creator, now }
             }
+            CatalogOperation::ChangeAssignedGroups(change) => Command::ChangeAssignedGroups(change),
             CatalogOperation::SeekGroup { stream, group, start, handled } => {
                 Command::SeekGroup { stream, group, start, handled, now }
             }

@@ -186,14 +186,23 @@ impl Consumers {
         self.members.get(id)
     }
 
-    /// Leaves the topics for which `is_classic` holds to the classic members, and takes back all others.
-    pub(super) fn yield_topics(&mut self, is_classic: impl Fn(&StreamName) -> bool) {
-        self.yielded = self.layout.iter().filter(|(topic, _)| is_classic(topic)).map(|(_, (id, _))| *id).collect();
+    /// Leaves these topics to the classic members, and takes back all others.
+    pub(super) fn yield_topics<'t>(&mut self, topics: impl Iterator<Item = &'t StreamName>) {
+        self.yielded.clear();
+        // A classic group has no layout, and may have thousands of topics.
+        if !self.layout.is_empty() {
+            self.yielded.extend(topics.filter_map(|topic| Some(self.layout.get(topic)?.0)));
+        }
+    }
+
+    /// Whether a member has a partition of the stream.
+    pub(super) fn reads(&self, stream: StreamId) -> bool {
+        self.taken.range((stream, 0)..=(stream, Partition::MAX)).next().is_some()
     }
 
     /// Whether no member here has a partition of the yielded topics.
     pub(super) fn has_released(&self) -> bool {
-        self.yielded.iter().all(|id| self.taken.range((*id, 0)..=(*id, Partition::MAX)).next().is_none())
+        !self.yielded.iter().any(|stream| self.reads(*stream))
     }
 
     pub(super) fn epoch(&self) -> i32 {

@@ -6,6 +6,7 @@
 //! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
 //! newest generation commit. A new coordinator elects no leader of a worker group while the former leader's session may last.
 
+mod following;
 mod member;
 mod mixed;
 mod owners;
@@ -16,12 +17,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_memory::{Reservation, Share};
-use thalweg_types::{StreamId, StreamName};
+use thalweg_types::StreamName;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::consumers::{Consumers, LEAVING};
 use crate::failure::{Code, Failure, Result};
+use following::Dismissed;
+pub(super) use following::Incarnation;
 pub(super) use member::Member;
 use owners::Owner;
 pub(super) use owners::Party;
@@ -58,15 +61,10 @@ pub(super) struct Now {
     /// Whether the group had offsets before this coordinator began. Earlier members may then be reading, even if a move of
     /// the group keeps them from being taken over.
     pub(super) had_offsets: bool,
+    /// Whether the group may have had members of the consumer protocol before this coordinator began.
+    pub(super) had_consumers: bool,
     /// When this node became the coordinator.
     pub(super) coordinator_since: Instant,
-}
-
-/// What gives the offsets of a stream their meaning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Incarnation {
-    pub(super) stream: StreamId,
-    pub(super) is_topic: bool,
 }
 
 /// The member and the generation that a request names.
@@ -125,6 +123,7 @@ pub(super) struct Group {
     stream_generations: BTreeMap<StreamName, u64>,
     /// The incarnation of each topic to which the offsets of the members refer.
     incarnations: BTreeMap<StreamName, Incarnation>,
+    dismissed: Option<Dismissed>,
     /// All that its members subscribe to.
     topics: Arc<BTreeSet<StreamName>>,
     /// The revision of the catalog that the group has followed with its present topics.
@@ -174,6 +173,7 @@ impl Group {
             leader,
             stream_generations,
             incarnations,
+            dismissed: None,
             topics,
             followed: None,
             slot: None,
@@ -226,26 +226,6 @@ impl Group {
         }
     }
 
-    /// Dismisses all members if the group was moved or deleted in a stream. They would overwrite the new position.
-    pub(super) fn follow(&mut self, generation_in: impl Fn(&StreamName) -> Option<u64>) {
-        if self.stream_generations.iter().any(|(stream, known)| generation_in(stream) != Some(*known)) {
-            self.dismiss();
-        }
-        let generations = self.topics.iter().filter_map(|stream| Some((stream.clone(), generation_in(stream)?)));
-        self.stream_generations.extend(generations);
-    }
-
-    /// Dismisses all members if a topic was deleted and created again. They would continue at their old offsets, because
-    /// older versions of the protocol have no topic ids, and a restored topic keeps its id.
-    ///
-    /// Also dismisses them if a stream has become a topic. librdkafka does not ask again for offsets that were refused.
-    pub(super) fn follow_topics(&mut self, incarnation_of: impl Fn(&StreamName) -> Option<Incarnation>) {
-        if self.incarnations.iter().any(|(topic, known)| incarnation_of(topic).is_some_and(|id| id != *known)) {
-            self.dismiss();
-        }
-        self.incarnations.extend(self.topics.iter().filter_map(|topic| Some((topic.clone(), incarnation_of(topic)?))));
-    }
-
     fn collect_topics(&mut self) {
         let mut topics = BTreeSet::<&StreamName>::new();
         self.members().for_each(|(_, member)| topics.extend(&member.topics));
@@ -254,20 +234,6 @@ impl Group {
         if self.uses_consumer_protocol() {
             self.forget_other_topics();
         }
-    }
-
-    fn forget_other_topics(&mut self) {
-        self.stream_generations.retain(|stream, _| self.topics.contains(stream));
-        self.incarnations.retain(|topic, _| self.topics.contains(topic));
-    }
-
-    fn dismiss(&mut self) {
-        std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
-        self.consumers.dismiss();
-        self.collect_topics();
-        self.stream_generations.clear();
-        self.incarnations.clear();
-        self.generation = self.generation.max(1);
     }
 
     /// Adds a member or replaces it, and begins a rebalance unless a static member returns as it was. `has_restarted` is false if it came with its id.
@@ -334,6 +300,9 @@ impl Group {
         if let Some(mut before) = self.seats.remove(id) {
             before.refuse(Code::Rebalancing);
             member.joined = if before.member.protocols.is_empty() { member.joined } else { before.member.joined };
+        }
+        if now.had_consumers {
+            self.expect_consumers(now);
         }
         self.rebalance(now);
         if self.generation == 0 {
@@ -438,6 +407,7 @@ impl Group {
 
     /// Removes the members that are silent, or too late for a rebalance.
     pub(super) fn tick(&mut self, now: Now) {
+        self.dismissed.take_if(|dismissed| now.at >= dismissed.until);
         let longest = self.seats.values().map(|seat| seat.member.rebalance).max().unwrap_or_default();
         let is_late =
             matches!(self.phase, Phase::Joining { since, .. } | Phase::Syncing { since } if now.at >= since + longest);
@@ -542,6 +512,7 @@ impl Group {
         self.collect_topics();
         self.forget_other_topics();
         self.consumers.end_takeover();
+        self.dismissed = None;
         let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));
         for (seat, joined) in self.seats.values_mut().zip(answers) {
             seat.heard = now.at;

@@ -152,6 +152,7 @@ impl Session {
             Some(plan) => Some(self.compute(plan.entries(), || plan.targets()).await),
             None => None,
         };
+        self.front.register(name, epoch == JOINING).await?;
         let assigned = self.front.with_group(name, |group, now| group.assign(id, targets, now))?;
         self.note_hidden_cost(assigned.partitions.len());
         Ok(assigned)

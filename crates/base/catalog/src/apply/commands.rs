@@ -167,6 +167,8 @@ impl Command {
             Command::InheritOffsets { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
             Command::CreateKafkaGroup { creator: Some(_), .. } => (FeatureLevel::CREATORS, CatalogGrowth::Content),
             Command::CreateKafkaGroup { group, .. } => (crate::kafka_group_level(group), CatalogGrowth::Content),
+            // Consumers must be able to join in a full catalog, and the number of these groups has its own limit.
+            Command::ChangeAssignedGroups(_) => (FeatureLevel::TOPIC_IDS, CatalogGrowth::Nothing),
             Command::FlipReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::AbortReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::StartScaling { stream, target, .. } => (FIRST, CatalogGrowth::Scaling { stream, target: *target }),
@@ -375,6 +377,7 @@ impl Command {
             | Command::PlanReshard { .. }
             | Command::InheritOffsets { .. }
             | Command::CreateKafkaGroup { .. }
+            | Command::ChangeAssignedGroups(_)
             | Command::SealParents { .. }
             | Command::SetPartitions { .. }
             | Command::SetReplicas { .. }
@@ -458,6 +461,7 @@ impl Catalog {
             Command::CreateKafkaGroup { stream, group, creator, now } => {
                 self.create_kafka_group(stream, group, creator.clone(), *now)
             }
+            Command::ChangeAssignedGroups(change) => self.change_assigned_groups(change),
             Command::FlipReshard { reshard, endings, now } => self.flip_reshard(*reshard, endings, *now),
             Command::AbortReshard { reshard } => self.abort_reshard(*reshard),
             Command::StartScaling { stream, target, rules, now } => self.start_scaling(stream, *target, *rules, *now),

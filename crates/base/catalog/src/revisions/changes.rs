@@ -55,6 +55,8 @@ struct Gone {
     encryption_keys: Vec<KeyName>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     standby_streams: Vec<StreamId>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    assigned_groups: Vec<String>,
     retired_consumers: Vec<StreamName>,
 }
 
@@ -107,6 +109,8 @@ impl Catalog {
         (encryption_keys, gone.encryption_keys) = difference(&older.encryption_keys, &self.encryption_keys);
         (standby_streams, gone.standby_streams) = difference(&older.standby_streams, &self.standby_streams);
         (last, gone.retired_consumers) = difference(&older.retired_consumers.last, &self.retired_consumers.last);
+        let assigned_groups;
+        (assigned_groups, gone.assigned_groups) = difference(&older.assigned_groups, &self.assigned_groups);
         let rest = self.without_entries();
         let retired_consumers = Retired { last, ..rest.retired_consumers };
         let catalog = Catalog {
@@ -120,6 +124,7 @@ impl Catalog {
             quotas,
             encryption_keys,
             standby_streams,
+            assigned_groups,
             retired_consumers,
             ..rest
         };
@@ -162,6 +167,7 @@ impl Catalog {
             quotas: merged(&self.quotas, next.quotas, &gone.quotas),
             encryption_keys: merged(&self.encryption_keys, next.encryption_keys, &gone.encryption_keys),
             standby_streams: merged(&self.standby_streams, next.standby_streams, &gone.standby_streams),
+            assigned_groups: merged(&self.assigned_groups, next.assigned_groups, &gone.assigned_groups),
             retired_consumers: Retired { last, ..next.retired_consumers },
             ..next
         };

@@ -29,6 +29,7 @@ const QUOTAS_SHELL: &str = r#","quotas":{}"#;
 const ENCRYPTION_KEYS_SHELL: &str = r#","encryption_keys":{}"#;
 /// The same for `standby_streams`.
 const STANDBY_STREAMS_SHELL: &str = r#","standby_streams":{}"#;
+const ASSIGNED_GROUPS_SHELL: &str = r#","assigned_groups":{}"#;
 /// The JSON around the entries of `retired_consumers`, if the field contains nothing else.
 const RETIRED_SHELL: &str = r#","retired_consumers":{"last":{},"forgotten":0}"#;
 
@@ -124,6 +125,7 @@ impl Summary {
         summary.count_entries(&before.quotas, &after.quotas);
         summary.count_entries(&before.encryption_keys, &after.encryption_keys);
         summary.count_entries(&before.standby_streams, &after.standby_streams);
+        summary.count_entries(&before.assigned_groups, &after.assigned_groups);
         summary.count_entries(&before.retired_consumers.last, &after.retired_consumers.last);
         for (_, old, new) in changed(before.streams.by_name(), after.streams.by_name()) {
             let (old, new) = (old.map(AsRef::as_ref), new.map(AsRef::as_ref));
@@ -272,6 +274,7 @@ impl Catalog {
         let shell = shell + if self.quotas.is_empty() { 0 } else { QUOTAS_SHELL.len() };
         let shell = shell + if self.encryption_keys.is_empty() { 0 } else { ENCRYPTION_KEYS_SHELL.len() };
         let shell = shell + if self.standby_streams.is_empty() { 0 } else { STANDBY_STREAMS_SHELL.len() };
+        let shell = shell + if self.assigned_groups.is_empty() { 0 } else { ASSIGNED_GROUPS_SHELL.len() };
         // The last entry of a map has no comma after it.
         let maps = [
             self.nodes.is_empty(),
@@ -283,6 +286,7 @@ impl Catalog {
             self.quotas.is_empty(),
             self.encryption_keys.is_empty(),
             self.standby_streams.is_empty(),
+            self.assigned_groups.is_empty(),
             retired.last.is_empty(),
             self.streams.by_name().is_empty(),
         ];
@@ -303,6 +307,7 @@ impl Catalog {
             quotas: OrdMap::new(),
             encryption_keys: OrdMap::new(),
             standby_streams: OrdMap::new(),
+            assigned_groups: OrdMap::new(),
             retired_consumers: Retired { last: OrdMap::new(), forgotten: self.retired_consumers.forgotten },
             summary: Summary::default(),
             ..self.clone()

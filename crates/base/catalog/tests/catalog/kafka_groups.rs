@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, Command, FeatureLevel, GroupStart, JobKind, KAFKA_GROUPS_MAX,
-    KAFKA_GROUPS_PER_KEY_MAX, NewStream, Outcome, Refusal, Stream, StreamSettings, check_kafka_group_name,
-    is_job_group,
+    ASSIGNED_GROUPS_MAX, Applied, AssignedGroupChange, Catalog, CatalogOperation, Command, FeatureLevel, GroupStart,
+    JobKind, KAFKA_GROUPS_MAX, KAFKA_GROUPS_PER_KEY_MAX, NewStream, Outcome, Refusal, Stream, StreamSettings,
+    check_kafka_group_name, is_job_group,
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
@@ -117,4 +117,24 @@ proptest! {
             prop_assert!(check_kafka_group_name(&other).is_ok());
         }
     }
+}
+
+#[test]
+fn every_group_counts_as_assigned_while_their_list_is_full() {
+    let register = |group: &str| Command::ChangeAssignedGroups(AssignedGroupChange::Register(group.to_owned()));
+    let mut catalog = cluster_at(FeatureLevel::TOPIC_IDS);
+    for nth in 0..ASSIGNED_GROUPS_MAX {
+        assert_eq!(catalog.assigned_group("late"), None);
+        catalog.apply(&register(&nth.to_string())).unwrap();
+    }
+    assert_eq!(catalog.apply(&register("late")), Ok(Applied::Unchanged));
+    assert!(catalog.assigned_group("late").is_some());
+    let before = catalog.clone();
+    let first = [("0".to_owned(), catalog.assigned_group("0").unwrap())];
+    catalog.apply(&register("1")).unwrap();
+    catalog.apply(&Command::ChangeAssignedGroups(AssignedGroupChange::Remove(first.into()))).unwrap();
+    assert_eq!([catalog.assigned_group("0"), catalog.assigned_group("late")], [None, None]);
+    assert_eq!(before.with(catalog.changes_since(&before)).as_ref(), Ok(&catalog));
+    assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
+    assert_eq!(catalog.bytes(), catalog.encode().len() as u64);
 }

@@ -1,11 +1,12 @@
-//! Stories of single members, and a model in which clients, a lossy network and changing coordinators interleave.
+//! Stories of single members. In [`model`], clients, a lossy network and changing coordinators interleave.
+
+mod model;
 
 use bytes::Bytes;
-use proptest::prelude::*;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::groups::group::{CONSUMER, GATHERING_MAX, Group, Identity, Joined, TAKEOVER};
+use crate::groups::group::{CONSUMER, GATHERING_MAX, Group, Identity, Incarnation, Joined, TAKEOVER};
 
 const STREAM: StreamId = StreamId(1);
 const REBALANCE: Duration = Duration::from_secs(300);
@@ -64,16 +65,23 @@ struct Story {
 impl Story {
     fn new(partitions: u32) -> Story {
         let at = Instant::now();
-        let now = Now { at, generation: 100, is_taking_over: false, had_offsets: false, coordinator_since: at };
+        let now = Now {
+            at,
+            generation: 100,
+            is_taking_over: false,
+            had_offsets: false,
+            had_consumers: false,
+            coordinator_since: at,
+        };
         Story { group: Group::new(Share::new(1 << 20), BTreeMap::new()), now, partitions }
     }
 
-    /// The group has offsets.
+    /// The group is registered, and has no offsets.
     fn change_coordinator(&mut self) {
-        self.group = Group::new(Share::new(1 << 20), [(topic(), 1)].into());
+        self.group = Group::new(Share::new(1 << 20), BTreeMap::new());
         self.now.coordinator_since = self.now.at;
         self.now.is_taking_over = true;
-        self.now.had_offsets = true;
+        self.now.had_consumers = true;
     }
 
     fn pass(&mut self, time: Duration) {
@@ -256,8 +264,8 @@ fn of_two_claims_the_higher_epoch_wins_in_either_order() {
 #[test]
 fn a_dismissed_member_cannot_commit_and_keeps_its_partitions_until_it_joins_again() {
     let (mut story, mut a, mut b) = pair();
-    story.group.follow(|_| Some(1));
-    story.group.follow(|_| Some(2));
+    story.group.follow(|_| Some(1), |_| None);
+    story.group.follow(|_| Some(2), |_| None);
     assert_eq!(story.commit(&b, b.epoch, *b.owned.first().unwrap()), Err(Code::UnknownMember));
     assert_eq!([story.beat(&mut a), story.beat(&mut a)], [0, 3]);
     assert_eq!(story.send(&mut b.clone()).unwrap_err().code, Code::FencedEpoch);
@@ -309,106 +317,44 @@ fn partitions_count_against_the_memory_of_members() {
     assert!(story.group.is_finished());
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    Beat,
-    /// A heartbeat whose answer is lost.
-    Unanswered,
-    Work,
-    Leave,
-    Crash,
-    Pass(u32),
-    ChangeCoordinator,
-    AddPartition,
-    Seek,
+#[test]
+fn a_classic_member_that_reaches_a_new_coordinator_first_waits_for_the_owners() {
+    let (mut story, mut a, mut b) = pair();
+    story.change_coordinator();
+    let mut joined = story.join_classic(topic());
+    story.pass(2 * GATHERING_MAX);
+    assert!(joined.try_recv().is_err());
+    assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
+    assert!(joined.try_recv().unwrap().is_ok());
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    prop_oneof![
-        40 => Just(Step::Beat),
-        5 => Just(Step::Unanswered),
-        40 => Just(Step::Work),
-        2 => Just(Step::Leave),
-        1 => Just(Step::Crash),
-        8 => (1u32..15).prop_map(Step::Pass),
-        2 => Just(Step::ChangeCoordinator),
-        1 => Just(Step::AddPartition),
-        1 => Just(Step::Seek),
-    ]
+#[test]
+fn after_a_seek_the_partitions_of_a_classic_member_are_withheld_for_its_session() {
+    let (mut story, mut a, mut b) = pair();
+    let _joined = story.join_classic(topic());
+    story.pass(SECOND);
+    assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
+    story.group.follow(|_| Some(1), |_| None);
+    story.group.follow(|_| Some(2), |_| None);
+    story.pass(SESSION - SECOND);
+    assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
+    story.pass(SECOND);
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 2_000,
-        max_shrink_iters: 50_000,
-        rng_seed: prop::test_runner::RngSeed::Fixed(848),
-        ..ProptestConfig::default()
-    })]
-
-    /// A client that has had no answer for a session stops reading, as the protocol demands. Releasing a partition can
-    /// take any time, and starting one takes less than a second.
-    #[test]
-    fn no_partition_has_two_owners_and_all_have_one_in_the_end(
-        steps in prop::collection::vec((0usize..4, step()), 0..400),
-    ) {
-        let mut story = Story::new(7);
-        let mut clients = ["0", "1", "2", "3"].map(Client::named);
-        let mut answered = [story.now.at; 4];
-        let mut generation = 1;
-        for (serial, (nth, step)) in steps.into_iter().enumerate() {
-            let client = &mut clients[nth];
-            match step {
-                Step::Beat => {
-                    let answer = story.send(client);
-                    answered[nth] = if answer.is_ok() { story.now.at } else { answered[nth] };
-                    client.receive(answer);
-                }
-                Step::Unanswered => {
-                    // A member that loses a claim is removed at once, so that answer is not lost here.
-                    let answer = story.send(client);
-                    client.receive(answer.and(Err(Code::NotCoordinator.into())));
-                }
-                Step::Work => client.work(),
-                Step::Leave | Step::Crash => {
-                    if matches!(step, Step::Leave) {
-                        story.group.remove_consumer(&client.id, LEAVING, story.now);
-                    }
-                    *client = Client::named(&format!("{nth}-{serial}"));
-                }
-                Step::Pass(secs) => {
-                    clients.iter_mut().for_each(|client| client.owned.extend(client.applying.iter().flatten()));
-                    story.pass(secs * SECOND);
-                }
-                Step::ChangeCoordinator => {
-                    story.change_coordinator();
-                    generation = 1;
-                }
-                Step::AddPartition => {
-                    story.partitions += 1;
-                    let layout = story.layout();
-                    story.group.set_layout(|| layout);
-                }
-                Step::Seek => {
-                    story.group.follow(|_| Some(generation));
-                    generation += 1;
-                    story.group.follow(|_| Some(generation));
-                }
-            }
-            for (client, answered) in clients.iter_mut().zip(answered) {
-                if story.now.at >= answered + SESSION && client.epoch != JOINING {
-                    *client = Client::named(&client.id);
-                }
-            }
-            let owned = Vec::from_iter(clients.iter().flat_map(|client| &client.owned));
-            prop_assert_eq!(owned.len(), BTreeSet::from_iter(&owned).len(), "after step {}", serial);
+#[test]
+fn a_replaced_topic_dismisses_the_members_only_if_they_have_not_released_its_partitions() {
+    for has_released in [true, false] {
+        let (mut story, mut a, mut b) = pair();
+        let topic_in = |stream| move |_: &StreamName| Some(Incarnation { stream, is_topic: true });
+        story.group.follow(|_| Some(1), topic_in(STREAM));
+        story.group.follow(|_| None, |_| None);
+        story.group.set_layout(Layout::new);
+        assert!(story.send(&mut a.clone()).is_ok(), "a deletion dismisses no member");
+        if has_released {
+            assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
         }
-        for _ in 0..3 {
-            story.settle(clients.each_mut());
-            story.pass(SESSION / 2 + SECOND);
-        }
-        let loads = story.settle(clients.each_mut());
-        prop_assert_eq!(loads.iter().sum::<usize>(), story.partitions as usize);
-        prop_assert!(loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1, "{:?}", loads);
-        prop_assert_eq!(story.group.state().0, "Stable");
+        story.group.follow(|_| Some(2), topic_in(StreamId(2)));
+        assert_eq!(story.send(&mut b).is_ok(), has_released);
     }
 }

@@ -23,8 +23,8 @@ pub(super) struct Takeover {
     /// The partitions that were claimed or granted here.
     known: BTreeSet<TopicPartition>,
     adopts: bool,
-    /// Whether a member of the last coordinator has turned up, which shows that the group uses this protocol.
-    has_met_heir: bool,
+    /// Whether the group used this protocol, as its registration or a member of the last coordinator shows.
+    had_consumers: bool,
 }
 
 impl Takeover {
@@ -62,26 +62,27 @@ impl Takeover {
 }
 
 impl Consumers {
-    /// Begins the takeover, unless it has begun or the coordinator is too old. A group without offsets is most likely new,
-    /// so it waits only for the next heartbeats of any members.
+    /// Begins the takeover, unless it has begun or the coordinator is too old. A group without offsets or a
+    /// registration is most likely new, so it waits only for the next heartbeats of any members.
     pub(in crate::groups) fn expect_heirs(&mut self, adopts: bool, now: Now) {
         let since = now.coordinator_since;
-        let may_have_heirs = !self.has_yielded && (adopts || now.had_offsets) && now.at < since + SESSION;
+        let was_in_use = now.had_offsets || now.had_consumers;
+        let may_have_heirs = !self.has_yielded && (adopts || was_in_use) && now.at < since + SESSION;
         if self.takeover.is_none() && may_have_heirs {
             self.takeover = Some(Takeover {
                 ends: since + SESSION,
-                withholds_until: since + if now.had_offsets { SESSION } else { GATHERING_MAX },
+                withholds_until: since + if was_in_use { SESSION } else { GATHERING_MAX },
                 gathers_until: since,
                 known: BTreeSet::new(),
                 adopts,
-                has_met_heir: false,
+                had_consumers: now.had_consumers,
             });
         }
     }
 
     /// Whether a member of this protocol that has not arrived yet may own a partition.
     pub(in crate::groups) fn may_have_absent_owner(&self, now: Now) -> bool {
-        let Some(takeover) = self.takeover.as_ref().filter(|it| it.has_met_heir && !it.has_ended(now)) else {
+        let Some(takeover) = self.takeover.as_ref().filter(|it| it.had_consumers && !it.has_ended(now)) else {
             return false;
         };
         let is_known = |(id, count): &(StreamId, u32)| {
@@ -108,7 +109,7 @@ impl Consumers {
     pub(super) fn check_heir(&mut self, beat: &Heartbeat<'_>, now: Now) -> Result<()> {
         let is_plausible = beat.epoch <= now.generation.saturating_add(GENERATION_LEAD_MAX);
         let takeover = self.takeover.as_mut().filter(|it| it.adopts && is_plausible).ok_or(Code::UnknownMember)?;
-        takeover.has_met_heir = true;
+        takeover.had_consumers = true;
         takeover.withholds_until = takeover.ends;
         if beat.resolved.is_none() || beat.rebalance.is_none() || beat.owned.is_none() {
             // A heartbeat has only what has changed. After this error, clients keep their partitions and send everything.

@@ -1,6 +1,7 @@
 //! Rebalances, timeouts and the change of the coordinator.
 
 use proptest::prelude::*;
+use thalweg_types::StreamId;
 
 use super::*;
 
@@ -18,6 +19,7 @@ impl Story {
                 generation: 100,
                 is_taking_over: false,
                 had_offsets: false,
+                had_consumers: false,
                 coordinator_since: Instant::now(),
             },
         }
@@ -171,10 +173,10 @@ fn a_static_member_that_restarts_fences_its_former_self() {
 #[test]
 fn a_group_that_an_operator_moves_loses_its_members_and_one_that_is_created_does_not() {
     let mut story = Story::stable();
-    story.group.follow(|_| None);
-    story.group.follow(|_| Some(5));
+    story.group.follow(|_| None, |_| None);
+    story.group.follow(|_| Some(5), |_| None);
     assert_eq!(story.commit("a", 100), None);
-    story.group.follow(|_| Some(6));
+    story.group.follow(|_| Some(6), |_| None);
     assert_eq!(story.commit("a", 100), Some(Code::UnknownMember));
 }
 
@@ -184,7 +186,7 @@ fn a_member_that_was_taken_over_is_dismissed_by_a_move_and_not_taken_over_again(
     story.group = Group::new(Share::new(1 << 20), [("t".parse().unwrap(), 5)].into());
     story.now.is_taking_over = true;
     assert_eq!(story.commit("a", 7), None);
-    story.group.follow(|_| Some(6));
+    story.group.follow(|_| Some(6), |_| None);
     assert_eq!(story.commit("a", 7), Some(Code::UnknownMember));
 }
 
@@ -195,7 +197,7 @@ fn the_deletion_of_a_stream_that_no_member_reads_any_more_dismisses_none() {
     story.group = Group::new(Share::new(1 << 20), generations.into());
     let _joined = story.join("a");
     story.pass(1);
-    story.group.follow(|stream| (stream.as_str() == "t").then_some(5));
+    story.group.follow(|stream| (stream.as_str() == "t").then_some(5), |_| None);
     assert_eq!(story.beat("a", 100), None);
 }
 
@@ -288,7 +290,7 @@ fn a_member_that_has_not_joined_yet_may_read_any_topic() {
 fn members_rejoin_when_their_stream_becomes_a_topic() {
     let mut story = Story::stable();
     for (is_topic, expected) in [(false, None), (false, None), (true, Some(Code::UnknownMember))] {
-        story.group.follow_topics(|_| Some(Incarnation { stream: StreamId(1), is_topic }));
+        story.group.follow(|_| None, |_| Some(Incarnation { stream: StreamId(1), is_topic }));
         assert_eq!(story.beat("a", 100), expected);
     }
 }

@@ -25,7 +25,11 @@ impl Group {
 
     /// Whether the coordinator can forget it. A takeover remembers which partitions have no owner elsewhere.
     pub(in crate::groups) fn is_finished(&self) -> bool {
-        self.is_empty() && !self.consumers.is_taking_over()
+        self.seats.is_empty() && !self.may_have_consumers()
+    }
+
+    pub(in crate::groups) fn may_have_consumers(&self) -> bool {
+        !self.consumers.is_empty() || self.consumers.is_taking_over()
     }
 
     pub(in crate::groups) fn set_layout(&mut self, layout: impl FnOnce() -> Layout) {
@@ -62,10 +66,14 @@ impl Group {
     }
 
     fn yield_classic_topics(&mut self) {
-        // An adopted member has not said what it reads.
-        let seats = &self.seats;
-        self.consumers
-            .yield_topics(|topic| seats.values().any(|it| it.adopted.is_some() || it.member.topics.contains(topic)));
+        let seats = self.seats.values();
+        if seats.clone().any(|seat| seat.adopted.is_some()) {
+            // An adopted member has not said what it reads.
+            self.consumers.yield_topics(self.topics.iter());
+        } else {
+            let dismissed = self.dismissed.iter().flat_map(|dismissed| &dismissed.topics);
+            self.consumers.yield_topics(seats.flat_map(|seat| &seat.member.topics).chain(dismissed));
+        }
     }
 
     /// Whether the classic members may receive the partitions of their topics.
@@ -84,7 +92,7 @@ impl Group {
             || readers.peek().is_some() && readers.all(|(id, member)| member.key() == Some(key) && is_matched(id))
     }
 
-    fn expect_consumers(&mut self, now: Now) {
+    pub(super) fn expect_consumers(&mut self, now: Now) {
         // A dismissal also ends generation 0.
         self.consumers.expect_heirs(now.is_taking_over && self.generation == 0, now);
     }

@@ -1,0 +1,79 @@
+//! Follows the catalog, and dismisses the members whose positions have lost their meaning.
+
+use std::collections::BTreeSet;
+
+use thalweg_types::{StreamId, StreamName};
+use tokio::time::Instant;
+
+use super::Group;
+use crate::failure::Code;
+
+/// What gives the offsets of a stream their meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) struct Incarnation {
+    pub(in crate::groups) stream: StreamId,
+    pub(in crate::groups) is_topic: bool,
+}
+
+/// Classic members that were dismissed, and keep reading until their next heartbeat.
+pub(super) struct Dismissed {
+    /// The end of their sessions. The wait is shorter if they join again.
+    pub(super) until: Instant,
+    pub(super) topics: BTreeSet<StreamName>,
+}
+
+impl Group {
+    /// Dismisses all members in these cases:
+    ///
+    /// - The group was moved or deleted in a stream. The members would overwrite the new position.
+    /// - A topic was deleted and created again. The members would continue at their old offsets, because older versions of
+    ///   the protocol have no topic ids, and a restored topic keeps its id.
+    /// - A stream has become a topic. librdkafka does not ask again for offsets that were refused.
+    pub(in crate::groups) fn follow(
+        &mut self,
+        generation_in: impl Fn(&StreamName) -> Option<u64>,
+        incarnation_of: impl Fn(&StreamName) -> Option<Incarnation>,
+    ) {
+        if self.uses_consumer_protocol() {
+            // These members release the partitions of a deleted topic like any others, and then have no position in it.
+            self.incarnations.retain(|topic, known| {
+                let exists = incarnation_of(topic).is_some_and(|it| it.stream == known.stream);
+                if !exists {
+                    self.stream_generations.remove(topic);
+                }
+                exists || self.consumers.reads(known.stream)
+            });
+        }
+        let is_moved = self.stream_generations.iter().any(|(stream, known)| generation_in(stream) != Some(*known));
+        let is_replaced = self.incarnations.iter().any(|(it, known)| incarnation_of(it).is_some_and(|id| id != *known));
+        if is_moved || is_replaced {
+            self.dismiss();
+        }
+        for topic in self.topics.iter() {
+            self.stream_generations.extend(generation_in(topic).map(|generation| (topic.clone(), generation)));
+            self.incarnations.extend(incarnation_of(topic).map(|incarnation| (topic.clone(), incarnation)));
+        }
+    }
+
+    pub(super) fn forget_other_topics(&mut self) {
+        self.stream_generations.retain(|stream, _| self.topics.contains(stream));
+        self.incarnations.retain(|topic, known| self.topics.contains(topic) || self.consumers.reads(known.stream));
+    }
+
+    fn dismiss(&mut self) {
+        for (_, mut seat) in std::mem::take(&mut self.seats) {
+            seat.refuse(Code::UnknownMember);
+            let until = seat.heard + seat.member.session;
+            let dismissed = self.dismissed.get_or_insert(Dismissed { until, topics: BTreeSet::new() });
+            dismissed.until = dismissed.until.max(until);
+            dismissed
+                .topics
+                .extend(if seat.adopted.is_some() { &self.topics } else { &seat.member.topics }.iter().cloned());
+        }
+        self.consumers.dismiss();
+        self.collect_topics();
+        self.stream_generations.clear();
+        self.incarnations.clear();
+        self.generation = self.generation.max(1);
+    }
+}
