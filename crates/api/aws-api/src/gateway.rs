@@ -24,7 +24,6 @@ use crate::actions::queues::receive::LongPolls;
 use crate::authorization::{signature, tenant};
 use crate::call::Call;
 use crate::cloudwatch::{self, KclReportSink};
-use crate::conversions::page::EncodingTurns;
 use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
 use crate::limits::Limits;
@@ -81,7 +80,6 @@ struct Inner {
     failures: FailureLog,
     ends: ShardEnds,
     recent_sizes: RecentSizes,
-    encoding_turns: EncodingTurns,
     metrics: Metrics,
     video: OnceLock<video::Activity>,
     calls: Arc<CallCounts>,
@@ -111,7 +109,6 @@ impl Gateway {
             failures: FailureLog::default(),
             ends,
             recent_sizes: RecentSizes::default(),
-            encoding_turns: EncodingTurns::default(),
             metrics,
             video: OnceLock::new(),
             calls: Arc::new(CallCounts::new(Gateway::operations())),
@@ -325,8 +322,8 @@ impl Gateway {
         &self.inner.recent_sizes
     }
 
-    pub(crate) fn encoding_turns(&self) -> &EncodingTurns {
-        &self.inner.encoding_turns
+    pub(crate) fn bulk_work(&self) -> thalweg_memory::BulkWork {
+        self.inner.config.memory.bulk_work()
     }
 
     pub(crate) fn answers(&self, call: &Call) -> AnswerMemory {

@@ -335,7 +335,7 @@ impl Subscription {
         let records = page::records(&self.gateway, &self.stream, &page, usize::MAX);
         // Without memory in which to wait, the page becomes a frame at once, for which `send` accounts.
         let waiting = memory.try_reserve(page.records.iter().map(|read| read.batch.uncompressed_len()).sum());
-        writer.write(waiting.is_some().then(|| self.gateway.encoding_turns()), &records).await;
+        writer.write(waiting.is_some().then(|| self.gateway.bulk_work()), &records).await;
         self.account_for(&page, &writer);
         Some(event::event_of_pieces("SubscribeToShardEvent", &writer.finish(&payload)))
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use crate::bulk::{BulkTurns, BulkWork};
 use crate::division::Division;
 use crate::share::UseObserver;
 use crate::{Purpose, Share, StorageBytes};
@@ -21,6 +22,7 @@ struct Inner {
     replicated_bytes: Mutex<u64>,
     closed_replica_bytes: AtomicU64,
     pools: Mutex<BTreeMap<&'static str, Share>>,
+    bulk_turns: BulkTurns,
 }
 
 impl Inner {
@@ -84,8 +86,14 @@ impl Budget {
                 replicated_bytes: Mutex::new(0),
                 closed_replica_bytes: AtomicU64::new(0),
                 pools: Mutex::default(),
+                bulk_turns: BulkTurns::default(),
             }
         }))
+    }
+
+    /// Begins the conversion of a read that may be large.
+    pub fn bulk_work(&self) -> BulkWork {
+        self.0.bulk_turns.begin()
     }
 
     /// All of it.

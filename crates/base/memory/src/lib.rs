@@ -8,15 +8,17 @@
 //! ```
 //! Holds: no share waits for another one, so a job that is stuck delays no write.
 //!
-//! Read in this order: [`division`], [`budget`], [`share`], [`loan`].
+//! Read in this order: [`division`], [`budget`], [`share`], [`loan`]. The budget also has the node's turns for [`bulk`] reads.
 
 mod budget;
+mod bulk;
 mod division;
 mod loan;
 mod share;
 mod unsent;
 
 pub use budget::{Budget, Replicated};
+pub use bulk::BulkWork;
 pub use division::{MEMORY_BYTES_MIN, Purpose, StorageBytes};
 pub use loan::{Borrower, Lender, Loan, Recalled};
 pub use share::{HeldBack, Reservation, Share, TenantUse};

@@ -1,34 +1,16 @@
 //! Encodes the records of GetRecords and SubscribeToShard, straight from their batches.
-//!
-//! Holds: only half of the node's threads encode large pages at once, and they yield after each piece. A write passes
-//! through many tasks, and would otherwise wait for all readers of backlogs at each of them. Small pages do not queue.
-
-use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_aws_protocol::codec::page::{self, PageRecord};
 use thalweg_aws_protocol::{Format, Struct};
 use thalweg_catalog::Stream;
 use thalweg_client::internal::PageAtRest;
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
-use tokio::task::yield_now;
+use thalweg_memory::BulkWork;
 
 use crate::Gateway;
 use crate::actions::encryption;
 use crate::actions::put::NO_PARTITION_KEY;
 use crate::http::PIECE_BYTES;
-
-/// The turns in which a node encodes large pages. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct EncodingTurns(Arc<Semaphore>);
-
-impl Default for EncodingTurns {
-    fn default() -> EncodingTurns {
-        let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
-        EncodingTurns(Arc::new(Semaphore::new(workers.div_ceil(2))))
-    }
-}
 
 /// The first records of a page, as the API shows them.
 pub(crate) fn records<'p>(
@@ -75,24 +57,20 @@ impl PageWriter {
         PageWriter { format, pieces: Vec::new(), records: 0, bytes: 0 }
     }
 
-    /// Adds records, and returns the memory that their encoding takes. Without `turns` it does not wait.
-    pub(crate) async fn write(&mut self, turns: Option<&EncodingTurns>, mut records: &[PageRecord<'_>]) -> usize {
-        let turn = match turns {
-            Some(turns) if self.piece_records(records) < records.len() => turns.0.acquire().await.ok(),
-            _ => None,
-        };
+    /// Adds records, and returns the memory that their encoding takes. Without `work` it does not wait.
+    pub(crate) async fn write(&mut self, mut work: Option<BulkWork>, mut records: &[PageRecord<'_>]) -> usize {
         let mut memory_bytes = 0;
         while !records.is_empty() {
             let (piece, rest) = records.split_at(self.piece_records(records));
+            if let Some(work) = &mut work {
+                work.before(piece.iter().map(|record| record.encoded_bytes(self.format)).sum()).await;
+            }
             let encoded = page::records(self.format, self.records, piece);
             memory_bytes += encoded.capacity();
             self.pieces.push(encoded.into());
             self.records += piece.len();
             self.bytes += piece.iter().map(counted_bytes).sum::<usize>();
             records = rest;
-            if turn.is_some() {
-                yield_now().await;
-            }
         }
         memory_bytes
     }
@@ -131,13 +109,18 @@ mod tests {
             partition_key: Some("k"),
             is_encrypted: false,
         };
-        let (turns, mut writer) = (EncodingTurns::default(), PageWriter::new(Format::Json));
-        let taken = turns.0.acquire().await.unwrap();
-        assert!(writer.write(Some(&turns), &[record; 10]).now_or_never().is_some());
-        assert!(writer.write(Some(&turns), &[record; 500]).now_or_never().is_none());
-        assert_eq!(writer.records, 10);
-        drop(taken);
-        writer.write(Some(&turns), &[record; 500]).await;
+        let budget = thalweg_memory::Budget::default();
+        let mut writer = PageWriter::new(Format::Json);
+        let mut other = budget.bulk_work();
+        other.before(usize::MAX).await;
+        assert!(writer.write(Some(budget.bulk_work()), &[record; 10]).now_or_never().is_some());
+        {
+            let records = [record; 500];
+            let mut large = std::pin::pin!(writer.write(Some(budget.bulk_work()), &records));
+            assert!((0..100).all(|_| large.as_mut().now_or_never().is_none()));
+            drop(other);
+            large.await;
+        }
         let pieces = writer.finish(&Struct::new());
         assert!(pieces.iter().all(|piece| piece.len() <= PIECE_BYTES));
         let body: serde_json::Value = serde_json::from_slice(&pieces.concat()).unwrap();

@@ -200,7 +200,7 @@ impl ReservedMemory {
     pub(crate) fn body_of_pieces(mut self, answer: Vec<Bytes>) -> Body {
         let bytes = answer.iter().map(Bytes::len).sum();
         if bytes <= PIECE_BYTES {
-            return Body::from(answer.concat());
+            return if let [whole] = &answer[..] { whole.clone().into() } else { answer.concat().into() };
         }
         self.keep(bytes);
         let answer = answer.into_iter().map(Piece::new).collect();

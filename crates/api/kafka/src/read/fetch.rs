@@ -42,7 +42,7 @@ use bookmarks::{Bookmark, Cursor};
 use call::Source;
 pub use compression::FetchCompression;
 pub(crate) use compression::Software;
-use compression::{Compressor, Stored};
+use compression::Stored;
 pub(crate) use memory::{AnswerMemory, FetchMemory};
 use quota::ReadQuotas;
 use rack::Rack;
@@ -161,14 +161,14 @@ impl Session {
     }
 
     async fn compress(&self, software: Software, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
-        let mut compressor = Compressor::default();
+        let mut work = self.front.parts.memory.bulk_work();
         for plan in plans {
             let Ok(Plan::Read(topic, at)) = plan else { continue };
             let of_topic = topic.stream.settings.kafka.values.get("compression.type").map(String::as_str);
             let stored = Stored { of_topic, is_compressed: wanted[*at].cursor.from.has_compressed };
             let codec = self.front.parts.fetch_compression.codec(software, self.version, stored);
             if let (Some(codec), Ok(records)) = (codec, &mut wanted[*at].outcome) {
-                compressor.compress(records, codec).await;
+                compression::compress(records, codec, &mut work).await;
             }
         }
     }

@@ -1,9 +1,11 @@
-//! Turns stored batches into the batches that Kafka's consumers get. Pure.
+//! Turns stored batches into the batches that Kafka's consumers get.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use thalweg_memory::BulkWork;
+use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{
     BatchError, BatchOffsets, BatchSummary, OriginalKey, Partition, RecordBatch, RecordRef, TopicBatch, UnixMillis,
     is_base,
@@ -12,14 +14,17 @@ use thalweg_types::{
 use crate::failure::{Code, Failure, Result};
 use crate::wire::batch::{BatchWriter, KafkaRecord};
 
+/// So many bytes are converted in the time that one byte of JSON takes.
+const BYTES_PER_WORK: usize = 4;
+
 /// The records of some partitions of a shard, each in a range of offsets. `batches` have their times of arrival,
 /// and contain the records of each partition in the order of their offsets.
-pub(super) fn convert(
-    batches: impl Iterator<Item = (Bytes, u64)>,
+pub(super) async fn convert(
+    batches: Vec<(Bytes, u64)>,
     wanted: BTreeMap<Partition, Range<u64>>,
     has_append_time: bool,
+    mut work: BulkWork,
 ) -> Result<BTreeMap<Partition, Bytes>> {
-    let batches = Vec::from_iter(batches);
     let sizes = stored_bytes(&batches)?;
     let mut outputs = Vec::from_iter(wanted.into_iter().map(|(partition, offsets)| {
         let mut writer = BatchWriter::new(has_append_time);
@@ -28,6 +33,7 @@ pub(super) fn convert(
         (partition, offsets, writer)
     }));
     for (batch, arrived_ms) in batches {
+        work.before(uncompressed_len(&batch) / BYTES_PER_WORK).await;
         if is_base(&batch) {
             convert_base(&TopicBatch::parse(batch, UnixMillis(arrived_ms)).map_err(damaged)?, &mut outputs);
             continue;

@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use thalweg_memory::BulkWork;
 
-use crate::wire::batch::{WRITTEN_BYTES_MAX, compressed, written_batches};
+use crate::wire::batch::{compressed, written_batches};
 use crate::wire::codecs::Codec;
 
 /// The first version of Fetch that allows Zstandard.
@@ -99,35 +100,23 @@ impl FetchCompression {
     }
 }
 
-/// Compresses the partitions of one response. It yields regularly, because a response takes up to tens of milliseconds.
-#[derive(Default)]
-pub(super) struct Compressor {
-    bytes_since_yield: usize,
-}
-
-impl Compressor {
-    /// Replaces the batches that shrink. If none does, nothing is copied.
-    pub(super) async fn compress(&mut self, records: &mut Bytes, codec: Codec) {
-        let mut output = Vec::new();
-        let mut copied = 0;
-        let mut start = 0;
-        for batch in written_batches(records) {
-            if let Some(packed) = compressed(&records[start..][..batch.bytes], codec) {
-                output.extend_from_slice(&records[copied..start]);
-                output.extend_from_slice(&packed);
-                copied = start + batch.bytes;
-                self.bytes_since_yield += batch.bytes;
-            }
-            start += batch.bytes;
-            if self.bytes_since_yield >= WRITTEN_BYTES_MAX {
-                self.bytes_since_yield = 0;
-                tokio::task::yield_now().await;
-            }
+/// Replaces the batches that shrink. If none does, nothing is copied.
+pub(super) async fn compress(records: &mut Bytes, codec: Codec, work: &mut BulkWork) {
+    let mut output = Vec::new();
+    let mut copied = 0;
+    let mut start = 0;
+    for batch in written_batches(records) {
+        work.before(batch.bytes).await;
+        if let Some(packed) = compressed(&records[start..][..batch.bytes], codec) {
+            output.extend_from_slice(&records[copied..start]);
+            output.extend_from_slice(&packed);
+            copied = start + batch.bytes;
         }
-        if copied > 0 {
-            output.extend_from_slice(&records[copied..]);
-            *records = output.into();
-        }
+        start += batch.bytes;
+    }
+    if copied > 0 {
+        output.extend_from_slice(&records[copied..]);
+        *records = output.into();
     }
 }
 
@@ -190,7 +179,7 @@ mod tests {
             }
             let mut records = writer.finish();
             let (plain, _) = unpacked(&records);
-            futures::FutureExt::now_or_never(Compressor::default().compress(&mut records, codec)).unwrap();
+            futures::FutureExt::now_or_never(compress(&mut records, codec, &mut thalweg_memory::Budget::default().bulk_work())).unwrap();
             prop_assert_eq!(unpacked(&records), (plain, shrinks));
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
 use thalweg_client::internal::{PartitionChain, Routed};
+use thalweg_memory::BulkWork;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::{PartitionProgress, PartitionRead, ReadPartitionsRequest, ReadPartitionsResponse};
 use thalweg_types::{Partition, ShardId};
@@ -64,7 +65,7 @@ pub(super) async fn ask(reader: Arc<Reader>, question: Arc<Question>) -> Result<
     for (place, progress) in open.values().flatten().zip(ends.into_iter().flat_map(|ends| ends.partitions)) {
         cursors[*place].from = cursors[*place].from.with_bounds(progress);
     }
-    served(&topic, &cursors, answer)
+    served(&topic, &cursors, answer, reader.front.parts.memory.bulk_work()).await
 }
 
 fn partition_read(cursor: &Cursor, max_bytes: u32) -> PartitionRead {
@@ -109,7 +110,12 @@ impl Reader {
     }
 }
 
-fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> Result<Vec<Result<Served>>> {
+async fn served(
+    topic: &Topic,
+    cursors: &[Cursor],
+    answer: ReadPartitionsResponse,
+    work: BulkWork,
+) -> Result<Vec<Result<Served>>> {
     let ReadPartitionsResponse { batches, arrived_ms, partitions, is_sealed, .. } = answer;
     let steps = Vec::from_iter(cursors.iter().zip(partitions).map(|(cursor, it)| step(topic, cursor, is_sealed, it)));
     let offsets = cursors
@@ -117,7 +123,8 @@ fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> 
         .zip(&steps)
         .filter_map(|(cursor, next)| Some((cursor.key.1, cursor.from.offset..next.as_ref().ok()?.offset)));
     let has_append_time = topic.stream.settings.kafka.uses_append_time();
-    let mut records = records::convert(batches.into_iter().zip(arrived_ms), offsets.collect(), has_append_time)?;
+    let (batches, offsets) = (batches.into_iter().zip(arrived_ms).collect(), offsets.collect());
+    let mut records = records::convert(batches, offsets, has_append_time, work).await?;
     let served = cursors.iter().zip(steps).map(|(cursor, next)| {
         let records = records.remove(&cursor.key.1).unwrap_or_default();
         let records_end = written_batches(&records).last().map(|batch| batch.next_offset);
