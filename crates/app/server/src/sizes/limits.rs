@@ -93,8 +93,9 @@ impl Sizes {
     pub(crate) async fn drop_and_report(self, mut results: watch::Receiver<Vec<Limited>>, problems: Problems) {
         let mut noted = BTreeSet::<StreamId>::new();
         while results.changed().await.is_ok() {
-            let leads = self.image.borrow().controller_leader == Some(self.host.node_id());
-            let limited = if leads { results.borrow().clone() } else { Vec::new() };
+            // The report stays during an election, or it would count as solved.
+            let Some(leader) = self.image.borrow().controller_leader else { continue };
+            let limited = if leader == self.host.node_id() { results.borrow().clone() } else { Vec::new() };
             let full = limited.iter().filter(|it| it.limit.refuses_at(it.bytes));
             let full: BTreeMap<StreamId, &Limited> = full.map(|it| (it.stream.id, it)).collect();
             let ids = Vec::from_iter(full.keys().copied());
