@@ -23,7 +23,7 @@ use thalweg_node_handles::Lookup;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::{AgreeingNodes, Disagreement, HiddenRecords, RepairedGap, ReplicaFindings};
 use thalweg_shard::agreement::{Dispute, Findings, Span};
-use thalweg_shard::{Replica, ShardHost};
+use thalweg_shard::{Replica, Scan, ShardHost};
 use thalweg_types::{ShardId, StreamId};
 use tokio::sync::{Semaphore, watch};
 
@@ -70,9 +70,10 @@ impl Agreement {
 
     /// Keeps the problems and the counts up to date.
     pub(crate) async fn report(self: Arc<Self>, problems: Problems, kcl: Arc<KclLeases>) {
+        let mut scan = Scan::default();
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
-            let mut replicas = self.findings();
+            let mut replicas = self.findings(&mut scan);
             self.find_applications(&replicas, &kcl).await;
             replicas.iter_mut().for_each(|replica| self.add_applications(replica));
             let catalog = self.catalog.disagreement();
@@ -82,9 +83,15 @@ impl Agreement {
     }
 
     /// The replicas on this node that have findings, ordered by stream id and shard.
-    fn findings(&self) -> Vec<ReplicaFindings> {
-        let found = self.host.replicas().into_iter().filter_map(|replica| Some((findings_of(&replica)?, replica)));
-        BTreeMap::from_iter(found.map(|(findings, replica)| (shard_key(&replica), findings))).into_values().collect()
+    fn findings(&self, scan: &mut Scan) -> Vec<ReplicaFindings> {
+        let mut found = BTreeMap::new();
+        for replica in scan.next_pass(&self.host) {
+            if let Some(findings) = findings_of(&replica) {
+                scan.repeat(replica.spec().group);
+                found.insert(shard_key(&replica), findings);
+            }
+        }
+        found.into_values().collect()
     }
 
     /// The positions of KCL applications are not in the shard, so any of the stream's may have passed a gap.

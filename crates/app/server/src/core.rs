@@ -157,7 +157,7 @@ impl Core {
                 unfence_groups_after_loss(&to_be_trusted, confirmed).await;
                 following.await;
             }),
-            tokio::spawn(wiring::report(host.observe(), groups.clone(), following_leaders, reports)),
+            tokio::spawn(wiring::report(host.clone(), groups.clone(), following_leaders, reports)),
             tokio::spawn(wiring::report_usage(host.clone(), groups.clone(), controller.usage_reports())),
             tokio::spawn(checks.clone().watch()),
             tokio::spawn(keep_segments_once_understood(log.clone(), controller.image())),

@@ -3,7 +3,7 @@
 
 pub(crate) mod follower_states;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use thalweg_controller::{ClusterImage, UsageReports};
 use thalweg_marks::Point;
 use thalweg_proto::peer::{DiskUsage, ReplicaUsage};
 use thalweg_raft::{AgreedClock, RaftGroups};
-use thalweg_shard::ShardHost;
+use thalweg_shard::{Replica, Scan, ShardHost};
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -82,20 +82,22 @@ fn members(catalog: &Catalog, me: NodeId) -> BTreeSet<NodeId> {
 }
 
 /// Reports what the host observes, and which replicas follow their leaders. After a change only the changed
-/// replicas are checked. All replicas are checked from time to time, because no channel reports how far each is.
+/// replicas are checked. A [`Scan`] checks the others, because no channel reports how far each is.
 pub(crate) async fn report(
-    mut observations: watch::Receiver<Arc<ReplicaReports>>,
+    host: ShardHost,
     groups: RaftGroups,
     mut following: FollowerStates,
     reports: watch::Sender<Arc<ReplicaReports>>,
 ) {
     let (mut seen, mut check_at, mut rest_until) = (Arc::<ReplicaReports>::default(), Instant::now(), Instant::now());
+    let mut observations = host.observe();
+    let mut scan = Scan::default();
     loop {
         let (observed, now) = (observations.borrow_and_update().clone(), Instant::now());
         let mut due: BTreeSet<GroupId> = changed(&seen, &observed).map(|(group, _, _)| *group).collect();
         let is_full_check = now >= check_at;
         if is_full_check {
-            due.extend(observed.keys());
+            due.extend(scan.next_pass(&host).iter().map(|replica| replica.spec().group));
             check_at = now + CHECK_INTERVAL;
         }
         let mut told = ReplicaReports::clone(&reports.borrow());
@@ -106,9 +108,17 @@ pub(crate) async fn report(
                 news |= told.remove(&group).is_some();
                 continue;
             };
+            let was_close = following.is_close(group);
             match groups.get(group) {
                 Some(running) => following.check(&groups, &running, now),
                 None => following.forget(group),
+            }
+            if !following.is_close(group) {
+                scan.repeat(group);
+                // The cause may be a disk or a link, which affects idle replicas too.
+                if was_close {
+                    scan.repeat_all();
+                }
             }
             let behind = following.is_behind(group);
             if behind {
@@ -138,15 +148,24 @@ pub(crate) async fn report(
 
 /// Measures the disk and the replicas, by which the controller places shards and follows the progress of moves.
 pub(crate) async fn report_usage(host: ShardHost, groups: RaftGroups, reports: UsageReports) {
-    let measure = |group: &GroupId| {
-        let replica = host.replica_of(*group)?;
-        let applied = *groups.get(*group)?.applied().borrow();
-        Some(ReplicaUsage { group: group.0, bytes: replica.size().bytes, applied })
+    let measure = |replica: Arc<Replica>| {
+        let group = replica.spec().group;
+        let applied = *groups.get(group)?.applied().borrow();
+        Some((group, ReplicaUsage { group: group.0, bytes: replica.size().bytes, applied }))
     };
+    let mut scan = Scan::default();
+    let mut measured = BTreeMap::new();
+    let mut seen = Arc::<ReplicaReports>::default();
     loop {
         let began = Instant::now();
         let observed = host.observe().borrow().clone();
-        let replicas = Vec::from_iter(observed.keys().filter_map(measure));
+        for (group, _, _) in changed(&seen, &observed) {
+            measured.remove(group);
+            scan.repeat(*group);
+        }
+        seen = observed;
+        measured.extend(scan.next_pass(&host).into_iter().filter_map(measure).filter(|it| seen.contains_key(&it.0)));
+        let replicas = Vec::from_iter(measured.values().copied());
         let stats = groups.node_log().stats();
         let disk = DiskUsage {
             total_bytes: stats.disk_bytes,

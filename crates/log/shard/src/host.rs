@@ -13,6 +13,7 @@ mod capacity;
 mod duties;
 mod observation;
 mod reconcile;
+pub(crate) mod scan;
 pub(crate) mod stream_counters;
 mod supervisor;
 mod sweep;
@@ -295,6 +296,9 @@ impl Host {
             let old = replica.spec();
             retention_changed |= (old.retention_hours, old.trimmed_until) != (spec.retention_hours, spec.trimmed_until);
             replica.set_spec(spec);
+            if old != *spec {
+                self.node.active.note(spec.group);
+            }
             if old.dropped_until != spec.dropped_until {
                 self.drop_due.notify_one();
             }

@@ -34,6 +34,7 @@ mod topic;
 pub use calls::FetchCalls;
 pub use cursor::lag::CursorStart;
 pub use host::ShardHost;
+pub use host::scan::Scan;
 pub use led_log::compacted::AdoptError;
 pub use led_log::{ChangeError, LedLog};
 pub use load::{LoadError, LoadedBatch, LoadedPage};

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use crate::agreement::Repairs;
 use crate::append::WAITING_REFUSALS_MAX;
 use crate::calls::ancestors::Ancestors;
+use crate::host::scan::ActiveReplicas;
 use crate::host::stream_counters::StreamCounters;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -38,6 +39,7 @@ pub(crate) struct NodeLimits {
     pub(crate) find_commits: OnceLock<crate::FindCommits>,
     pub(crate) batches: BatchCache,
     pub(crate) repairs: Repairs,
+    pub(crate) active: Arc<ActiveReplicas>,
 }
 
 impl NodeLimits {
@@ -60,6 +62,7 @@ impl NodeLimits {
             ancestors: Ancestors::new(),
             find_commits: OnceLock::new(),
             repairs: Repairs::default(),
+            active: Arc::default(),
         })
     }
 

@@ -26,6 +26,8 @@ pub struct Options {
     pub opens_max: usize,
     /// How often failed duties are tried again. Default 1 s.
     pub sweep_interval: Duration,
+    /// The least number of idle replicas that each periodic check visits in one pass. Default 64.
+    pub idle_visits_min: usize,
     /// How often leaders look for records past retention. Default 60 s.
     pub retention_interval: Duration,
     /// How often a leader compares the states of its shard's replicas. Default 5 min.
@@ -51,6 +53,7 @@ impl Default for Options {
             subscription_hold: Duration::from_secs(5),
             opens_max: 32,
             sweep_interval: Duration::from_secs(1),
+            idle_visits_min: 64,
             retention_interval: Duration::from_secs(60),
             compare_interval: Duration::from_secs(300),
             rate_interval: Duration::from_secs(5),

@@ -117,7 +117,7 @@ impl AgreementService for Agreement {
             name => Some(self.lookup.stream(&stream_name(name)?).await?.id),
         };
         let is_shown = |stream: StreamId| only.map_or_else(|| permit.covers(Shown::Stream(stream)), |id| id == stream);
-        let mut replicas = self.findings();
+        let mut replicas = self.findings(&mut thalweg_shard::Scan::default());
         replicas
             .retain(|it| it.shard.map(from_shard_ref) > request.after.map(from_shard_ref) && is_shown(stream_id(it)));
         let has_more = replicas.len() > FINDINGS_PER_PAGE;

@@ -42,11 +42,12 @@ pub(crate) struct FollowerStates {
     /// Groups that had data here at the start.
     held: BTreeSet<GroupId>,
     followers: BTreeMap<GroupId, Follower>,
+    close: BTreeSet<GroupId>,
 }
 
 impl FollowerStates {
     pub(crate) fn new(node: NodeId, held: impl IntoIterator<Item = GroupId>) -> FollowerStates {
-        FollowerStates { node, held: held.into_iter().collect(), followers: BTreeMap::new() }
+        FollowerStates { node, held: held.into_iter().collect(), followers: BTreeMap::new(), close: BTreeSet::new() }
     }
 
     /// Updates the state of a group that runs on this node.
@@ -55,11 +56,21 @@ impl FollowerStates {
         let follower = self.followers.entry(group.id()).or_insert(new);
         let distance = if stores_nothing(groups, group) { Distance::Far } else { seen(group, self.node) };
         *follower = follower.after(distance, now);
+        match distance {
+            Distance::Close => self.close.insert(group.id()),
+            _ => self.close.remove(&group.id()),
+        };
     }
 
     /// Forgets a group that does not run here.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.followers.remove(&group);
+        self.close.remove(&group);
+    }
+
+    /// Whether the replica led, or was close to its leader, at the last check.
+    pub(crate) fn is_close(&self, group: GroupId) -> bool {
+        self.close.contains(&group)
     }
 
     /// Whether the replica does not follow its leader.

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::AgreementError;
 use crate::host::Host;
+use crate::host::scan::Scan;
 use crate::replica::Replica;
 use crate::replica::machine::SharedState;
 
@@ -87,10 +88,14 @@ enum Work {
 
 pub(crate) async fn run(host: Arc<Host>) {
     let mut running = JoinSet::new();
+    let mut scan = Scan::default();
     loop {
         sleep(host.node.options.sweep_interval).await;
         while running.try_join_next().is_some() {}
-        for replica in host.replicas() {
+        for replica in scan.pass(&host) {
+            if replica.agreement_keeper.progress.lock().failures > 0 {
+                scan.repeat(replica.group().id());
+            }
             let Some(work) = replica.begin_due_work() else { continue };
             if running.len() >= RUNNING_MAX {
                 running.join_next().await;
@@ -141,6 +146,10 @@ impl Replica {
             (Err(error), _) => tracing::debug!(group = %self.spec().group, %error, "cannot check the replicas yet"),
             (Ok(_), _) => {}
         }
+        let is_news = matches!(work, Work::AuditOwnLog) || is_done != Ok(true);
         self.agreement_keeper.finish(is_done, interval);
+        if is_news {
+            self.node().active.note(self.group().id());
+        }
     }
 }

@@ -164,7 +164,7 @@ impl CallTable {
         calls_before - self.by_call.len()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }
 

@@ -164,6 +164,7 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
         host.groups.continue_alone(spec.group, term).await.map_err(|error| error.to_string())?;
     }
     let state = host.node.new_state();
+    state.activity.get_or_init(|| (spec.group, host.node.active.clone()));
     let index_memory = host.node.options.memory.share(Purpose::PartitionIndex).clone();
     state.topic_readers().index.lock().enable(index_memory);
     // A replica that returns to a group has lost its votes, so only the replicas of a new group may

@@ -43,6 +43,7 @@ pub(super) async fn run(host: Arc<Host>, replica: Arc<Replica>) {
         status.mark_unchanged();
         spec.mark_unchanged();
         state_changes.mark_unchanged();
+        host.node.active.note(replica.group().id());
         host.observe(&replica);
         duties.start_due(&host, &replica);
         tokio::select! {

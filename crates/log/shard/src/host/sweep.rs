@@ -5,6 +5,7 @@
 //! Holds: nothing is trimmed by an outdated retention, even if this node has not learnt yet that it was
 //! raised. The controller confirms the retention before each sweep, and nothing is trimmed without that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +13,11 @@ use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
 use thalweg_catalog::capacity::{CLOSED_REPLICA_BYTES, DELETED_REPLICA_BYTES};
 use thalweg_memory::Purpose;
-use thalweg_types::UnixMillis;
+use thalweg_types::{GroupId, UnixMillis};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Host;
+use super::scan::Scan;
 use crate::calls;
 use crate::load::loading_log::LoadingLog;
 use crate::replica::{Replica, retention};
@@ -39,50 +41,75 @@ const CLOSED_CACHE_SWEEPS: u64 = 600;
 /// After it has counted bytes, the node rests this many times as long, so that clients keep most of the disk.
 const COUNT_REST: u32 = 4;
 
+/// What a replica added to the node's memory when it was last visited.
+struct Footprint {
+    state_bytes: usize,
+    is_closed: bool,
+}
+
 pub(super) async fn run(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(host.node.options.sweep_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut replicated = host.node.options.memory.count(0);
+    let mut scan = Scan::default();
+    let mut footprints = BTreeMap::<GroupId, Footprint>::new();
     for number in 1_u64.. {
         ticks.tick().await;
         host.node.steady_clock.start_comparison();
-        let replicas = host.replicas();
-        let state_bytes: usize = replicas.iter().map(|replica| replica.state().memory_bytes()).sum();
+        let replicas = scan.pass(&host);
+        host.node.active.count_sweep();
+        for replica in &replicas {
+            let footprint = Footprint { state_bytes: replica.state().memory_bytes(), is_closed: replica.spec().closed };
+            footprints.insert(replica.group().id(), footprint);
+            replica.state().topic_readers().index.lock().sweep(number, replica.extent().local_first());
+            replica.check_fitness();
+            if replica.has_open_duties() {
+                replica.retry_duties.notify_one();
+            }
+            if changes_unannounced(replica) {
+                scan.repeat(replica.group().id());
+            }
+        }
+        {
+            let running = host.running.read();
+            footprints.retain(|group, _| running.by_group.contains_key(group));
+        }
+        let state_bytes: usize = footprints.values().map(|it| it.state_bytes).sum();
         replicated.set(state_bytes + calls::sweep(&host.node, &replicas));
-        let closed = Vec::from_iter(replicas.iter().filter(|replica| replica.spec().closed));
+        let closed = footprints.values().filter(|it| it.is_closed).count();
         // One group is the controller's.
-        let deleted = host.groups.node_log().known_group_count().saturating_sub(replicas.len() + 1);
-        let idle_bytes = closed.len() as u64 * CLOSED_REPLICA_BYTES + deleted as u64 * DELETED_REPLICA_BYTES;
+        let deleted = host.groups.node_log().known_group_count().saturating_sub(footprints.len() + 1);
+        let idle_bytes = closed as u64 * CLOSED_REPLICA_BYTES + deleted as u64 * DELETED_REPLICA_BYTES;
         host.node.options.memory.set_closed_replica_bytes(idle_bytes);
         if number.is_multiple_of(CLOSED_CACHE_SWEEPS) {
-            closed.iter().for_each(|replica| replica.state().topic_readers().clear_searches());
+            let closed = host.replicas().into_iter().filter(|replica| replica.spec().closed);
+            closed.for_each(|replica| replica.state().topic_readers().clear_searches());
         }
-        shrink_indexes(&host, &replicas, number);
+        evict_indexes(&host);
         host.node.batches.sweep(Instant::now());
-        replicas.iter().for_each(|replica| replica.check_fitness());
-        replicas
-            .iter()
-            .filter(|replica| replica.has_open_duties())
-            .for_each(|replica| replica.retry_duties.notify_one());
     }
 }
 
-/// Frees the parts of the partition indexes that describe trimmed entries, and the least recently used parts if memory is short.
-fn shrink_indexes(host: &Host, replicas: &[Arc<Replica>], sweep_number: u64) {
-    let indexes = Vec::from_iter(replicas.iter().map(|replica| &replica.state().topic_readers().index));
-    for (replica, index) in replicas.iter().zip(&indexes) {
-        let first_index = replica.extent().local_first();
-        index.lock().sweep(sweep_number, first_index);
+/// Whether the replica needs the next sweep even if it stays idle. Calls expire, and encryption keys come and go.
+fn changes_unannounced(replica: &Replica) -> bool {
+    replica.has_open_duties() || replica.spec().key_epoch > 0 || replica.state().calls().lock().memory_bytes() > 0
+}
+
+/// Frees the least recently used parts of the partition indexes if memory is short.
+fn evict_indexes(host: &Host) {
+    let memory = host.node.options.memory.share(Purpose::PartitionIndex);
+    if index::is_crowded(memory) {
+        let replicas = host.replicas();
+        index::evict(&Vec::from_iter(replicas.iter().map(|replica| &replica.state().topic_readers().index)), memory);
     }
-    index::evict(&indexes, host.node.options.memory.share(Purpose::PartitionIndex));
 }
 
 /// Trims what the catalog has dropped. A new leader finds it at the next interval.
 pub(super) async fn trim_dropped(host: Arc<Host>) {
+    let mut scan = Scan::default();
     loop {
         let _ = tokio::time::timeout(host.node.options.sweep_interval, host.drop_due.notified()).await.is_ok();
-        let mut due = host.replicas();
-        due.retain(|replica| replica.is_leading() && replica.spec().dropped_until.is_some());
+        let due = scan.pass_where(&host, |replica| replica.is_leading() && replica.spec().dropped_until.is_some());
         let trims = futures::stream::iter(due).for_each_concurrent(DROPS_MAX, |replica| async move {
             let group = replica.spec().group;
             match tokio::time::timeout(TRIM_TIMEOUT, retention::trim_dropped(&replica)).await {
@@ -97,10 +124,11 @@ pub(super) async fn trim_dropped(host: Arc<Host>) {
 
 /// Lets leaders read the batches whose sizes they lack, in turns.
 pub(super) async fn count_bytes(host: Arc<Host>) {
+    let mut scan = Scan::default();
     loop {
         let mut has_more = false;
-        let mut due = host.replicas();
-        due.retain(|replica| replica.is_leading() && replica.state().ledger().next_to_count().is_some());
+        let due = scan
+            .pass_where(&host, |replica| replica.is_leading() && replica.state().ledger().next_to_count().is_some());
         for replica in due {
             let began = Instant::now();
             match replica.count_bytes().await {

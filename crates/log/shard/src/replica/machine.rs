@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Digest, EntryId, Payload, RestoreError, StateMachine, UnknownCommand, hash_of_part};
-use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMillis, is_encrypted, is_extended};
+use thalweg_types::{
+    BaseSummary, BatchError, BatchFormat, BatchOffsets, GroupId, UnixMillis, is_encrypted, is_extended,
+};
 use tokio::sync::watch;
 
 use super::withdrawn;
@@ -17,6 +19,7 @@ use crate::agreement::{OwnAudit, Standing};
 use crate::calls::SharedTable;
 use crate::calls::table::{CallEntry, CallTable, Stored};
 use crate::command::{CommandError, EntryFacts, ShardCommand};
+use crate::host::scan::ActiveReplicas;
 use crate::size::ledger::Ledger;
 use crate::state::{ApplyOutcome, ReplicatedState};
 use crate::tables::decoding;
@@ -45,6 +48,8 @@ pub(crate) struct SharedState {
     applied: Mutex<EntryId>,
     replacements: AtomicU64,
     pub(crate) own_audit: Mutex<OwnAudit>,
+    /// Where a running replica announces the entries that it applies.
+    pub(crate) activity: OnceLock<(GroupId, Arc<ActiveReplicas>)>,
 }
 
 impl SharedState {
@@ -64,6 +69,7 @@ impl SharedState {
             applied: Mutex::default(),
             replacements: AtomicU64::new(0),
             own_audit: Mutex::default(),
+            activity: OnceLock::new(),
         })
     }
 
@@ -299,6 +305,9 @@ impl StateMachine for ShardMachine {
 
     fn passed(&mut self, entry: EntryId) {
         *self.0.applied.lock() = entry;
+        if let Some((group, active)) = self.0.activity.get() {
+            active.note(*group);
+        }
         if self.0.state.lock().pass(entry) {
             self.0.tables.lock().rewind(entry.index);
             self.0.state_changes.send_modify(|count| *count += 1);

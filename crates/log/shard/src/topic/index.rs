@@ -128,9 +128,14 @@ impl PartitionIndex {
     }
 }
 
+/// Whether the share of the indexes is nearly full.
+pub(crate) fn is_crowded(memory: &Share) -> bool {
+    memory.used_bytes() > memory.limit_bytes() / 4 * 3
+}
+
 /// If the share of these indexes is nearly full, drops the least recently used quarter of their spans.
 pub(crate) fn evict(indexes: &[&Mutex<PartitionIndex>], memory: &Share) {
-    if memory.used_bytes() <= memory.limit_bytes() / 4 * 3 {
+    if !is_crowded(memory) {
         return;
     }
     let mut uses = Vec::new();

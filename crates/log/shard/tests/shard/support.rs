@@ -76,6 +76,7 @@ pub(crate) struct Cluster {
 pub(crate) fn options() -> Options {
     Options {
         sweep_interval: Duration::from_millis(20),
+        idle_visits_min: 1,
         retention_interval: Duration::from_millis(50),
         clock_jump_max: Duration::from_secs(1_000_000_000),
         opening_wait_max: Duration::from_millis(200),
