@@ -15,6 +15,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from bulk_reads import Backlog, repeated
 from figures import in_order_of_round
 from servers import HOST, cpu_seconds, environment
 from systems import GRACE_SECONDS, Installed, Thalweg, WithLoadProgram
@@ -48,8 +49,8 @@ class Program(Installed):
     """The load in `kinesis/`."""
 
     name = "kinesis"
-    tools = ("go",)
-    install = "Go 1.26 or later: https://go.dev/dl"
+    tools = ("go", "kcat")
+    install = "Go 1.26 or later (https://go.dev/dl), and the package kcat"
 
     def build_commands(self) -> list[list[str]]:
         """The test shows that the load notices wrong records."""
@@ -59,25 +60,30 @@ class Program(Installed):
 class Cluster(WithLoadProgram, Thalweg):
     """Three nodes that require TLS and signatures, and a load program that is connected to them."""
 
-    def __init__(self, servers: str, keys: Path) -> None:
+    def __init__(self, servers: str, keys: Path, more_flags: Sequence[str] = ()) -> None:
         """With the folder of `create_keys`."""
         flags = ["--auth", "required", "--access-key-file", f"{keys}/credentials", "--memory-bytes", NODE_MEMORY]
         flags += ["--tls-certificate", f"{keys}/{HOST}.pem", "--tls-key", f"{keys}/{HOST}-key.pem"]
         flags += ["--tls-authority", f"{keys}/authority.pem", "--tls-clients", "required"]
-        super().__init__(servers, tuple(flags))
+        super().__init__(servers, (*flags, *more_flags))
         self.keys = keys
+        self.secret = (keys / "credentials").read_text().split()[-1]
 
     def start(self, folder: Path, durability: str) -> None:
         """Also starts the load program."""
         super().start(folder, durability)
-        secret = (self.keys / "credentials").read_text().split()[-1]
-        self.start_load([Program().out / "load", self.keys / "authority.pem", KEY_ID, secret])
+        self.start_load([Program().out / "load", self.keys / "authority.pem", KEY_ID, self.secret])
         self.order(f"connect {self.addresses}", 0)
 
     def run(self, *words: str, launcher: Sequence[str] = ()) -> str:
         """With TLS and the access key."""
         access = ["--tls-authority", f"{self.keys}/authority.pem", "--credentials", f"{self.keys}/credentials"]
         return super().run(*words, *access, launcher=launcher)
+
+    def kafka_settings(self) -> dict[str, str]:
+        """For librdkafka."""
+        login = {"sasl.mechanism": "PLAIN", "sasl.username": KEY_ID, "sasl.password": self.secret}
+        return login | {"security.protocol": "SASL_SSL", "ssl.ca.location": f"{self.keys}/authority.pem"}
 
     def fill(self, stream: str, shards: int, records: int = 0, batch: int = CALL_RECORDS) -> None:
         """Creates a stream, and writes so many records to each shard."""
@@ -113,8 +119,9 @@ def create_keys(binary: str, folder: Path) -> None:
 class Trial:
     """One turn of one build."""
 
-    # Starts a new cluster, which runs until the turn ends.
-    cluster: Callable[[], Cluster]
+    # Starts a new cluster with these further flags, which runs until the turn ends.
+    cluster: Callable[..., Cluster]
+    folder: Path
     seconds: int
     # The records in each shard of a backlog.
     backlog_records: int
@@ -164,6 +171,24 @@ def replay(trial: Trial) -> list[Figure]:
         *with_ratio("a native write, p50, ms", native[0], elsewhere, native[1]),
         Figure("throughput of the readers, MB/s", mb_per_s(read)),
     ]
+
+
+def bulk(trial: Trial) -> list[Figure]:
+    """As `replay`, beside the other ways to read a backlog."""
+    (folder := trial.folder / "outgoing").mkdir()
+    busy, other = trial.cluster("--outgoing-dir", str(folder), "--buckets-as-folders", "true"), trial.cluster()
+    backlog = Backlog(busy, folder, busy.kafka_settings())
+    backlog.fill(trial.backlog_records * READERS * RECORD_BYTES // 10**6)
+    for cluster in (busy, other):
+        cluster.fill("live", 3)
+    figures = []
+    for name, (load, loops) in backlog.loads().items():
+        began, command = time.monotonic(), f"put live batch=1 rate=50 callers={PACED_CALLERS}"
+        with repeated(load, loops) as passes:
+            beside, elsewhere = (cluster.measure(command, trial.seconds)["latency_ms"][0] for cluster in (busy, other))
+        figures += with_ratio(f"PutRecord beside {name}, p50, ms", beside, "on another cluster", elsewhere, "3")
+        figures.append(Figure("passes of that load per minute", 60 * sum(passes) / (time.monotonic() - began)))
+    return figures
 
 
 def together(trial: Trial) -> list[Figure]:
@@ -256,7 +281,7 @@ def idle(trial: Trial) -> list[Figure]:
     return with_ratio("idle with 3,000 shards, cores", cores[0], "with 3 shards", cores[1], "1.5")
 
 
-ROWS = {row.__name__: row for row in (replay, together, limit, read, poll, put, idle)}
+ROWS = {row.__name__: row for row in (replay, bulk, together, limit, read, poll, put, idle)}
 # For each row, the rounds in which all builds were measured. A round has the figures of each build.
 Results = dict[str, list[dict[str, list[Figure]]]]
 
@@ -291,14 +316,15 @@ def trial_of(build: Thalweg, options: argparse.Namespace) -> Iterator[Trial]:
         create_keys(build.binary, keys)
         clusters: list[Cluster] = []
 
-        def start() -> Cluster:
-            clusters.append(cluster := Cluster(build.server_binary, keys))
+        def start(*flags: str) -> Cluster:
+            clusters.append(cluster := Cluster(build.server_binary, keys, flags))
             ends.callback(cluster.stop)
             cluster.start(Path(folder) / f"cluster-{len(clusters)}", "fsync")
             return cluster
 
+        backlog_records = options.megabytes * 10**6 // RECORD_BYTES // READERS
         try:
-            yield Trial(start, max(1, round(options.seconds)), options.megabytes * 10**6 // RECORD_BYTES // READERS)
+            yield Trial(start, Path(folder), max(1, round(options.seconds)), backlog_records)
         except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
             raise RuntimeError("\n".join([str(error), *(cluster.logs() for cluster in clusters)])) from error
 
