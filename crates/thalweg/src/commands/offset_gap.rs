@@ -8,8 +8,8 @@ use crate::output::tell;
 /// Where the offsets of topics continue.
 #[derive(Args, Debug)]
 pub(crate) struct OffsetGapArgs {
-    /// Leave N Kafka offsets unused after the last record of each partition, instead of jumping by about 10^16. If a
-    /// partition has lost more than N records, their offsets are reused
+    /// Leave N Kafka offsets unused after the last record of each partition, instead of jumping to a much higher offset.
+    /// If a partition has lost more than N records, their offsets are reused
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=OFFSET_GAP_MAX))]
     pub(crate) offset_gap: Option<u64>,
 }
@@ -25,7 +25,7 @@ impl OffsetGapArgs {
         if !partitions.is_empty() {
             tell(&format!(
                 "warning: the partitions {partitions:?} of `{stream}` have no records and their last offsets are \
-                 unknown, so they jump by about 10^16 instead of by --offset-gap"
+                 unknown, so they jump to a much higher offset, ignoring --offset-gap"
             ));
         }
     }
