@@ -33,7 +33,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_catalog::Catalog;
+use thalweg_catalog::{Catalog, ConsumerGroup};
+use thalweg_memory::Reservation;
 use thalweg_types::{Partition, StreamName, UnixMillis};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -65,9 +66,7 @@ pub(crate) struct Coordinator {
 /// The time for which this node leads the controller.
 struct Tenure {
     since: Instant,
-    /// That of the catalog when it began.
-    revision: u64,
-    /// That catalog, until the takeover has ended.
+    /// The catalog when it began, until the takeover has ended.
     inherited: Option<Arc<Catalog>>,
     groups: BTreeMap<String, Group>,
     /// The groups that have lost their last member during the takeover.
@@ -76,6 +75,8 @@ struct Tenure {
     ticked: Instant,
     used: LastUse,
     unused: Unused,
+    /// The slots of the groups that have ended, but may still be registered. So no tenant can fill the catalog's list.
+    lingering: BTreeMap<String, Reservation>,
     refused: RefusedCommits,
 }
 
@@ -205,17 +206,19 @@ impl Kafka {
         let now = self.now(tenure);
         tenure.ticked = now.at;
         tenure.groups.values_mut().for_each(|group| group.tick(now));
-        for (name, _) in tenure.groups.extract_if(.., |_, group| group.is_finished()) {
+        for (name, group) in tenure.groups.extract_if(.., |_, group| group.is_finished()) {
+            let had_consumers = group.consumers().epoch() > 0;
+            tenure.lingering.extend(group.slot.filter(|_| had_consumers).map(|slot| (name.clone(), slot)));
             tenure.emptied.extend((now.is_taking_over && tenure.emptied.len() < GROUPS_MAX).then_some(name));
         }
         !tenure.groups.is_empty()
     }
 
     fn now(&self, tenure: &Tenure) -> Now {
-        let secs = self.parts.node.clock.now().secs().saturating_sub(GENERATIONS_SINCE_SECS);
         Now {
             at: Instant::now(),
-            generation: i32::try_from(secs).unwrap_or(0),
+            generation: generation_at(self.parts.node.clock.now()),
+            moved_generation: 0,
             is_taking_over: tenure.since.elapsed() < TAKEOVER,
             had_offsets: false,
             had_consumers: false,
@@ -247,14 +250,8 @@ impl Kafka {
         let generation = |stream: &StreamName| Some(catalog.stream(stream)?.groups.get(name)?.generation);
         // A member that is taken over has not said what it reads.
         let streams = now.is_taking_over.then(|| admin::streams_of(&catalog, name)).into_iter().flatten();
-        let saved = BTreeMap::from_iter(streams.filter_map(|stream| Some((stream.clone(), generation(stream)?))));
-        let began = self.parts.node.clock.now().minus_ms(tenure.since.elapsed().as_millis() as u64);
-        let created = |stream| Some(catalog.stream(stream)?.groups.get(name)?.created_at);
-        now.had_offsets = saved.iter().any(|(stream, it)| *it <= tenure.revision || created(stream) < Some(began));
-        now.had_consumers = tenure.inherited.as_ref().is_some_and(|catalog| catalog.assigned_group(name).is_some());
-        // Its commit must not undo a move, or a dismissal by this coordinator.
-        now.is_taking_over &=
-            !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
+        let saved = Vec::from_iter(streams.filter_map(|it| Some((it, catalog.stream(it)?.groups.get(name)?))));
+        tenure.add_history(&mut now, name, &saved, self.parts.node.clock.now());
         let incarnation_of = |topic: &StreamName| {
             let stream = catalog.stream(topic)?;
             Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
@@ -268,9 +265,11 @@ impl Kafka {
             }
             return step(group, now);
         }
+        let saved = saved.into_iter().map(|(stream, group)| (stream.clone(), group.generation)).collect();
         let mut group = Group::new(shares.members.clone(), saved);
         let outcome = step(&mut group, now)?;
         if !group.is_empty() {
+            tenure.lingering.remove(name);
             group.slot = shares.groups.reserve_or_refuse(1);
             if group.slot.is_none() {
                 return Err(Code::GroupFull.because(format!(
@@ -289,20 +288,46 @@ impl Kafka {
     }
 }
 
+fn generation_at(time: UnixMillis) -> i32 {
+    i32::try_from(time.secs().saturating_sub(GENERATIONS_SINCE_SECS)).unwrap_or(0)
+}
+
 impl Tenure {
     fn new(catalog: Arc<Catalog>) -> Tenure {
         let now = Instant::now();
         Tenure {
             since: now,
-            revision: catalog.revision(),
             groups: BTreeMap::new(),
             emptied: BTreeSet::new(),
             ticked: now,
             used: LastUse::default(),
             unused: Unused::all_of(&catalog),
+            lingering: BTreeMap::new(),
             refused: RefusedCommits::default(),
             inherited: Some(catalog),
         }
+    }
+
+    /// Adds what the group did before this tenure. `saved` has the group in each stream in which it has offsets.
+    fn add_history(&self, now: &mut Now, name: &str, saved: &[(&StreamName, &ConsumerGroup)], time: UnixMillis) {
+        let Some(inherited) = &self.inherited else {
+            now.is_taking_over = false;
+            return;
+        };
+        let began = time.minus_ms(self.since.elapsed().as_millis() as u64);
+        let is_inherited = |group: &ConsumerGroup| group.generation <= inherited.revision();
+        let is_first_commit = |stream: &StreamName, group: &ConsumerGroup| {
+            let existed = inherited.stream(stream).is_some_and(|it| it.groups.contains_key(name));
+            !existed && group.first_start.is_none() && group.created_at >= began
+        };
+        now.had_offsets = saved.iter().any(|(_, group)| is_inherited(group) || group.created_at < began);
+        now.had_consumers = inherited.assigned_group(name).is_some();
+        // A generation of the same second has most likely begun because of the move.
+        let moves = saved.iter().filter_map(|(_, group)| Some(generation_at(group.moved_at?) - 1));
+        now.moved_generation = moves.fold(0, i32::max);
+        // The commit of an adopted member must not undo a move, or a dismissal by this coordinator.
+        now.is_taking_over &= !self.emptied.contains(name)
+            && saved.iter().all(|(stream, group)| is_inherited(group) || is_first_commit(stream, group));
     }
 
     fn has_stalled(&self) -> bool {

@@ -70,7 +70,7 @@ impl NodeHandles {
         self.catalog.borrow().feature_level() >= level
     }
 
-    /// A catalog with every change that was made before the call. It costs an entry in the controller's log.
+    /// A catalog with every change that was made before the call. It waits for a quorum of the controller.
     pub async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
         (self.change)(CatalogOperation::UpdateAccount { patch: AccountPatch::default() }).await?;
         Ok(self.catalog.borrow().clone())

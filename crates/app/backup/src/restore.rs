@@ -225,7 +225,8 @@ pub(crate) async fn restore_content(
     };
     let offset_gap = offset_gap.filter(|_| definition.settings.partitions.is_some());
     client.backups().end_restore_with_offset_gap(&restore.name, stream.id, offset_gap).await?;
-    let is_new_topic = definition.settings.partitions.is_some() && definition.origin.is_none();
+    let is_new_topic =
+        definition.settings.partitions.is_some() && definition.origin.is_none() && restore.name == restore.stream.name;
     let id_warning = is_new_topic.then(|| {
         format!(
             "`{}` has a new Kafka topic ID, because the former ID was not saved: restart the clients that report \

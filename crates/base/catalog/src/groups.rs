@@ -59,6 +59,9 @@ pub struct ConsumerGroup {
     /// For a Kafka group, the access key or role whose commit has created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creator: Option<String>,
+    /// For a Kafka group, when it was last moved. A new coordinator adopts no member from before that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_at: Option<UnixMillis>,
 }
 
 /// Where a consumer group starts in one shard, in place of its common start.
@@ -151,6 +154,7 @@ impl ConsumerGroup {
             job: None,
             is_kafka: false,
             creator: None,
+            moved_at: None,
         }
     }
 

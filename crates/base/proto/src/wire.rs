@@ -337,6 +337,7 @@ pub fn group(message: v1::Group) -> ConsumerGroup {
         job: None,
         is_kafka: message.is_kafka,
         creator: None,
+        moved_at: None,
     }
 }
 

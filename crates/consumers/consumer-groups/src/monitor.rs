@@ -244,6 +244,7 @@ mod tests {
             job: None,
             is_kafka: false,
             creator: None,
+            moved_at: None,
         };
         let name = ConsumerGroupName { stream, group: created.name.clone() };
         let moved = created.moved_to((start, &HandledRecords::new()), 9, UnixMillis(300));

@@ -107,7 +107,7 @@ impl Session {
     fn listed_groups(&self) -> Result<Vec<ListedGroup>> {
         // A copy, so that the rights are checked outside the lock.
         let active = self.front.coordinator.tenure.lock().as_ref().map(|tenure| {
-            Vec::from_iter(tenure.groups.iter().map(|(name, group)| {
+            Vec::from_iter(tenure.groups.iter().filter(|(_, group)| !group.is_empty()).map(|(name, group)| {
                 let kind = if group.uses_consumer_protocol() { CONSUMER } else { CLASSIC };
                 (name.clone(), group.protocol_type().to_owned(), group.state().0, kind, group.topics().clone())
             }))

@@ -136,6 +136,8 @@ pub(super) struct Consumers {
     yielded: BTreeSet<StreamId>,
     /// Whether classic members have received the partitions from this coordinator.
     has_yielded: bool,
+    /// Whether members of the last dismissal may be left. It saves a search in each heartbeat.
+    has_dismissed: bool,
     takeover: Option<Takeover>,
 }
 
@@ -385,6 +387,7 @@ impl Consumers {
 
     /// Withdraws what is not in the member's target, or else grants what is free.
     pub(super) fn reconcile(&mut self, id: &str, now: Now) -> Result<Assigned> {
+        let awaits_dismissed = self.awaits_dismissed();
         let consumer =
             self.members.get_mut(id).filter(|it| it.presence == Presence::Active).ok_or(Code::UnknownMember)?;
         // Above the epochs of all earlier owners, so that a new coordinator can tell which claim is the latest.
@@ -408,7 +411,7 @@ impl Consumers {
         }
         let is_releasing = owes || consumer.grants.values().any(|grant| grant.withdrawn.is_some());
         consumer.owes_since = is_releasing.then(|| consumer.owes_since.unwrap_or(now.at));
-        for partition in target.iter().filter(|_| !is_releasing) {
+        for partition in target.iter().filter(|_| !is_releasing && !awaits_dismissed) {
             let is_free = !self.taken.contains(partition);
             if is_free && self.takeover.as_mut().is_none_or(|takeover| takeover.try_grant(*partition, now)) {
                 self.taken.insert(*partition);
@@ -426,6 +429,16 @@ impl Consumers {
             interval: if is_waiting { WAITING_INTERVAL } else { HEARTBEAT_INTERVAL },
             partitions: consumer.assignment().collect(),
         })
+    }
+
+    /// Whether a dismissed member reads a stream that was replaced. For its client, the new stream has the same partitions.
+    fn awaits_dismissed(&mut self) -> bool {
+        self.has_dismissed = self.has_dismissed && self.members.values().any(|it| it.presence == Presence::Dismissed);
+        self.has_dismissed && {
+            let streams = BTreeSet::from_iter(self.layout.values().map(|(stream, _)| *stream));
+            let dismissed = self.members.values().filter(|it| it.presence == Presence::Dismissed);
+            dismissed.flat_map(|it| it.grants.keys()).any(|(stream, _)| !streams.contains(stream))
+        }
     }
 
     /// Clients release their partitions before they leave. Leaving twice is no error.
@@ -464,6 +477,7 @@ impl Consumers {
     pub(super) fn dismiss(&mut self) {
         self.expel(|_, consumer| consumer.grants.is_empty());
         self.members.values_mut().for_each(|consumer| consumer.presence = Presence::Dismissed);
+        self.has_dismissed = true;
         self.takeover.iter_mut().for_each(Takeover::refuse_heirs);
         self.is_outdated = true;
     }

@@ -56,6 +56,8 @@ pub(super) struct Now {
     pub(super) at: Instant,
     /// A generation that begins now has this number at least, and so is above those of earlier coordinators.
     pub(super) generation: i32,
+    /// The members of this generation and earlier ones have positions from before a move of the group.
+    pub(super) moved_generation: i32,
     /// Whether members of an earlier coordinator may still turn up.
     pub(super) is_taking_over: bool,
     /// Whether the group had offsets before this coordinator began. Earlier members may then be reading, even if a move of
@@ -123,7 +125,10 @@ pub(super) struct Group {
     stream_generations: BTreeMap<StreamName, u64>,
     /// The incarnation of each topic to which the offsets of the members refer.
     incarnations: BTreeMap<StreamName, Incarnation>,
-    dismissed: Option<Dismissed>,
+    /// By their ids.
+    dismissed: BTreeMap<String, Dismissed>,
+    /// The topics of the classic members that were adopted. The last coordinator had left these to them.
+    adopted_topics: BTreeSet<StreamName>,
     /// All that its members subscribe to.
     topics: Arc<BTreeSet<StreamName>>,
     /// The revision of the catalog that the group has followed with its present topics.
@@ -173,7 +178,8 @@ impl Group {
             leader,
             stream_generations,
             incarnations,
-            dismissed: None,
+            dismissed: BTreeMap::new(),
+            adopted_topics: BTreeSet::new(),
             topics,
             followed: None,
             slot: None,
@@ -299,6 +305,9 @@ impl Group {
         }
         if let Some(mut before) = self.seats.remove(id) {
             before.refuse(Code::Rebalancing);
+            if before.adopted.is_some() {
+                self.adopted_topics.extend(member.topics.iter().cloned());
+            }
             member.joined = if before.member.protocols.is_empty() { member.joined } else { before.member.joined };
         }
         if now.had_consumers {
@@ -396,6 +405,7 @@ impl Group {
             return Ok(());
         }
         let id = if id.is_empty() { self.twin(id, instance).unwrap_or_default() } else { id.to_owned() };
+        self.dismissed.remove(&id);
         self.seats.remove(&id).ok_or(Code::UnknownMember)?.refuse(Code::UnknownMember);
         if self.seats.is_empty() {
             self.collect_topics();
@@ -407,7 +417,7 @@ impl Group {
 
     /// Removes the members that are silent, or too late for a rebalance.
     pub(super) fn tick(&mut self, now: Now) {
-        self.dismissed.take_if(|dismissed| now.at >= dismissed.until);
+        self.dismissed.retain(|_, dismissed| now.at < dismissed.until);
         let longest = self.seats.values().map(|seat| seat.member.rebalance).max().unwrap_or_default();
         let is_late =
             matches!(self.phase, Phase::Joining { since, .. } | Phase::Syncing { since } if now.at >= since + longest);
@@ -434,8 +444,13 @@ impl Group {
 
     /// Checks that a request is from a member of this generation, and renews its session.
     fn hear(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
-        let is_heir = self.generation == 0 && now.is_taking_over && from.generation > 0 && !from.member.is_empty();
+        let is_current = from.generation > now.moved_generation;
+        let is_heir = self.generation == 0 && now.is_taking_over && is_current && !from.member.is_empty();
         if !self.seats.contains_key(from.member) {
+            // It stops reading after the error, and needs a moment to join again with a new id.
+            self.dismissed
+                .entry(from.member.to_owned())
+                .and_modify(|it| it.until = it.until.min(now.at + GATHERING_MAX));
             match self.twin(from.member, from.instance) {
                 Some(_) => return Err(Code::FencedInstance.into()),
                 None if is_heir => self.adopt(from, now)?,
@@ -511,8 +526,8 @@ impl Group {
         self.phase = Phase::Syncing { since: now.at };
         self.collect_topics();
         self.forget_other_topics();
-        self.consumers.end_takeover();
-        self.dismissed = None;
+        self.consumers.note_classic_generation();
+        self.adopted_topics.retain(|_| self.consumers.is_taking_over());
         let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));
         for (seat, joined) in self.seats.values_mut().zip(answers) {
             seat.heard = now.at;

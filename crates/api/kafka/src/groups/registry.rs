@@ -58,6 +58,7 @@ impl Kafka {
             sleep(TAKEOVER).await;
             let catalog = self.parts.node.catalog.borrow().clone();
             let due = self.coordinator.tenure.lock().as_mut().map(|tenure| {
+                tenure.lingering.retain(|name, _| tenure.unused.0.get(name).copied() != catalog.assigned_group(name));
                 tenure.unused.check(&catalog, |name| tenure.groups.get(name).is_some_and(|it| it.may_have_consumers()))
             });
             for groups in due.unwrap_or_default().chunks(REMOVALS_MAX) {

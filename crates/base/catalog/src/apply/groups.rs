@@ -3,7 +3,7 @@
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 
 use crate::groups::{HandledRecords, check_name};
-use crate::{Applied, Catalog, ConsumerGroup, GroupStart, Outcome, Refusal, tags};
+use crate::{Applied, Catalog, ConsumerGroup, FeatureLevel, GroupStart, Outcome, Refusal, tags};
 
 impl Catalog {
     pub(super) fn create_group(
@@ -43,7 +43,8 @@ impl Catalog {
         now: UnixMillis,
     ) -> Outcome {
         let generation = self.revision + 1;
-        let moved = self.known_group(stream, name)?.moved_to(start, generation, now);
+        let mut moved = self.known_group(stream, name)?.moved_to(start, generation, now);
+        moved.moved_at = (moved.is_kafka && self.feature_level >= FeatureLevel::TOPIC_IDS).then_some(now);
         if !moved.is_kafka {
             let delivery = moved.job.as_ref().and_then(|job| job.shape(self.feature_level));
             self.known_stream(stream)?.settings.kafka.check_start(stream, start.0, delivery)?;

@@ -178,6 +178,7 @@ fn a_damaged_definition_is_refused_with_the_reason() {
         job: None,
         is_kafka: false,
         creator: None,
+        moved_at: None,
     };
     assert!(refused(&|bad| bad.groups = vec![group.clone()]).contains("b/c"));
     assert!(refused(&|bad| bad.groups = vec![group.clone(); 101]).contains("too many consumer groups"));

@@ -147,6 +147,7 @@ async fn retention_waits_for_a_job_that_is_behind_and_not_for_ever() {
         job: None,
         is_kafka: false,
         creator: None,
+        moved_at: None,
     };
     let held = ReplicaSpec { holds: vec![RetentionHold { group, hold_ms: DAY_MS }], ..spec(1, &[1]) };
     cluster.apply(&[held, spec(2, &[1])]);

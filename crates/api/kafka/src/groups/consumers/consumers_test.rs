@@ -68,6 +68,7 @@ impl Story {
         let now = Now {
             at,
             generation: 100,
+            moved_generation: 0,
             is_taking_over: false,
             had_offsets: false,
             had_consumers: false,
@@ -89,6 +90,10 @@ impl Story {
         self.now.generation += time.as_secs() as i32;
         self.now.is_taking_over &= self.now.at < self.now.coordinator_since + TAKEOVER;
         self.group.tick(self.now);
+        if self.group.is_finished() {
+            self.now.is_taking_over &= self.group.consumers().epoch() == 0;
+            self.group = Group::new(Share::new(1 << 20), BTreeMap::new());
+        }
     }
 
     fn layout(&self) -> Layout {
@@ -339,6 +344,53 @@ fn after_a_seek_the_partitions_of_a_classic_member_are_withheld_for_its_session(
     story.pass(SESSION - SECOND);
     assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
     story.pass(SECOND);
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn a_dismissed_classic_member_that_leaves_frees_its_partitions_at_once() {
+    let (mut story, mut a, mut b) = pair();
+    let _joined = story.join_classic(topic());
+    story.pass(SECOND);
+    story.settle([&mut a, &mut b]);
+    story.group.follow(|_| Some(1), |_| None);
+    story.group.follow(|_| Some(2), |_| None);
+    let _ = story.group.leave("classic", None, story.now);
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
+fn a_classic_generation_in_another_topic_does_not_end_the_wait_for_a_late_owner() {
+    let (mut story, mut a, _) = pair();
+    story.change_coordinator();
+    story.settle([&mut a]);
+    story.group.heartbeat(Identity { member: "classic", instance: None, generation: 100 }, story.now).unwrap();
+    let mut joined = story.join_classic("other".parse().unwrap());
+    story.pass(2 * GATHERING_MAX);
+    assert!(joined.try_recv().unwrap().is_ok());
+    assert_eq!(story.settle([&mut a]), [3]);
+}
+
+#[test]
+fn a_new_coordinator_adopts_no_member_from_before_a_seek() {
+    let (mut story, mut a, _) = pair();
+    story.pass(10 * SECOND);
+    story.change_coordinator();
+    story.now.moved_generation = story.now.generation;
+    assert_eq!(story.commit(&a, a.epoch, *a.owned.first().unwrap()), Err(Code::UnknownMember));
+    assert_eq!(story.send(&mut a).unwrap_err().code, Code::UnknownMember);
+    let classic = Identity { member: "classic", instance: None, generation: 100 };
+    assert_eq!(story.group.may_commit(classic, story.now).unwrap_err().code, Code::UnknownMember);
+}
+
+#[test]
+fn a_restored_topic_is_withheld_until_all_members_have_stopped_reading_the_former_one() {
+    let (mut story, mut a, mut b) = pair();
+    for stream in [STREAM, StreamId(2)] {
+        story.group.follow(|_| None, |_| Some(Incarnation { stream, is_topic: true }));
+        story.group.set_layout(|| [(topic(), (stream, 6))].into());
+    }
+    assert_eq!(story.settle([&mut a]), [0]);
     assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_types::{Partition, StreamId};
+use thalweg_types::{Partition, StreamId, StreamName};
 use tokio::time::Instant;
 
 use super::{Consumers, Grant, Heartbeat, Presence, SESSION, TopicPartition};
@@ -67,7 +67,8 @@ impl Consumers {
     pub(in crate::groups) fn expect_heirs(&mut self, adopts: bool, now: Now) {
         let since = now.coordinator_since;
         let was_in_use = now.had_offsets || now.had_consumers;
-        let may_have_heirs = !self.has_yielded && (adopts || was_in_use) && now.at < since + SESSION;
+        let may_have_heirs =
+            (!self.has_yielded || now.had_consumers) && (adopts || was_in_use) && now.at < since + SESSION;
         if self.takeover.is_none() && may_have_heirs {
             self.takeover = Some(Takeover {
                 ends: since + SESSION,
@@ -80,21 +81,29 @@ impl Consumers {
         }
     }
 
-    /// Whether a member of this protocol that has not arrived yet may own a partition.
-    pub(in crate::groups) fn may_have_absent_owner(&self, now: Now) -> bool {
+    /// Whether a member of this protocol that has not arrived yet may own a partition of these topics.
+    pub(in crate::groups) fn may_have_absent_owner<'t>(
+        &self,
+        mut topics: impl Iterator<Item = &'t StreamName>,
+        now: Now,
+    ) -> bool {
         let Some(takeover) = self.takeover.as_ref().filter(|it| it.had_consumers && !it.has_ended(now)) else {
             return false;
         };
         let is_known = |(id, count): &(StreamId, u32)| {
             takeover.known.range((*id, 0)..=(*id, Partition::MAX)).count() >= *count as usize
         };
-        self.layout.is_empty() || !self.layout.values().all(is_known)
+        !topics.all(|topic| self.layout.get(topic).is_some_and(is_known))
     }
 
-    /// Classic members have received their partitions.
-    pub(in crate::groups) fn end_takeover(&mut self) {
+    /// Classic members have received the yielded topics. Other topics may still have owners that have not arrived.
+    pub(in crate::groups) fn note_classic_generation(&mut self) {
         self.has_yielded = true;
-        self.takeover = None;
+        self.takeover.take_if(|takeover| !takeover.had_consumers);
+        let Some(takeover) = &mut self.takeover else { return };
+        for (id, count) in self.layout.values().filter(|(id, _)| self.yielded.contains(id)) {
+            takeover.known.extend((0..*count).map(|partition| (*id, partition as Partition)));
+        }
     }
 
     pub(in crate::groups) fn is_taking_over(&self) -> bool {
@@ -107,7 +116,8 @@ impl Consumers {
 
     /// Checks that an unknown member can be adopted.
     pub(super) fn check_heir(&mut self, beat: &Heartbeat<'_>, now: Now) -> Result<()> {
-        let is_plausible = beat.epoch <= now.generation.saturating_add(GENERATION_LEAD_MAX);
+        let is_plausible =
+            beat.epoch > now.moved_generation && beat.epoch <= now.generation.saturating_add(GENERATION_LEAD_MAX);
         let takeover = self.takeover.as_mut().filter(|it| it.adopts && is_plausible).ok_or(Code::UnknownMember)?;
         takeover.had_consumers = true;
         takeover.withholds_until = takeover.ends;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_memory::Reservation;
 use thalweg_types::{StreamId, StreamName};
 use tokio::time::Instant;
 
@@ -15,11 +16,12 @@ pub(in crate::groups) struct Incarnation {
     pub(in crate::groups) is_topic: bool,
 }
 
-/// Classic members that were dismissed, and keep reading until their next heartbeat.
+/// A classic member that was dismissed, and keeps reading until its next request.
 pub(super) struct Dismissed {
-    /// The end of their sessions. The wait is shorter if they join again.
+    /// Until then, the members of the consumer protocol receive no partition of its topics.
     pub(super) until: Instant,
     pub(super) topics: BTreeSet<StreamName>,
+    _memory: Reservation,
 }
 
 impl Group {
@@ -61,14 +63,11 @@ impl Group {
     }
 
     fn dismiss(&mut self) {
-        for (_, mut seat) in std::mem::take(&mut self.seats) {
+        for (id, mut seat) in std::mem::take(&mut self.seats) {
             seat.refuse(Code::UnknownMember);
             let until = seat.heard + seat.member.session;
-            let dismissed = self.dismissed.get_or_insert(Dismissed { until, topics: BTreeSet::new() });
-            dismissed.until = dismissed.until.max(until);
-            dismissed
-                .topics
-                .extend(if seat.adopted.is_some() { &self.topics } else { &seat.member.topics }.iter().cloned());
+            let topics = if seat.adopted.is_some() { BTreeSet::clone(&self.topics) } else { seat.member.topics };
+            self.dismissed.insert(id, Dismissed { until, topics, _memory: seat.memory });
         }
         self.consumers.dismiss();
         self.collect_topics();

@@ -17,6 +17,7 @@ impl Story {
             now: Now {
                 at: Instant::now(),
                 generation: 100,
+                moved_generation: 0,
                 is_taking_over: false,
                 had_offsets: false,
                 had_consumers: false,

@@ -25,7 +25,7 @@ impl Group {
 
     /// Whether the coordinator can forget it. A takeover remembers which partitions have no owner elsewhere.
     pub(in crate::groups) fn is_finished(&self) -> bool {
-        self.seats.is_empty() && !self.may_have_consumers()
+        self.seats.is_empty() && self.dismissed.is_empty() && !self.may_have_consumers()
     }
 
     pub(in crate::groups) fn may_have_consumers(&self) -> bool {
@@ -71,7 +71,7 @@ impl Group {
             // An adopted member has not said what it reads.
             self.consumers.yield_topics(self.topics.iter());
         } else {
-            let dismissed = self.dismissed.iter().flat_map(|dismissed| &dismissed.topics);
+            let dismissed = self.dismissed.values().flat_map(|dismissed| &dismissed.topics);
             self.consumers.yield_topics(seats.flat_map(|seat| &seat.member.topics).chain(dismissed));
         }
     }
@@ -79,9 +79,8 @@ impl Group {
     /// Whether the classic members may receive the partitions of their topics.
     pub(super) fn have_consumers_released(&mut self, now: Now) -> bool {
         self.yield_classic_topics();
-        // If classic members were adopted, the others had yielded to them already.
-        let may_have_absent_owner = self.adopted_generation == 0 && self.consumers.may_have_absent_owner(now);
-        self.consumers.has_released() && !may_have_absent_owner
+        let topics = self.seats.values().flat_map(|seat| seat.member.topics.difference(&self.adopted_topics));
+        self.consumers.has_released() && !self.consumers.may_have_absent_owner(topics, now)
     }
 
     /// Whether a topic is in the group only because it has matched the patterns of members with this key, or not at all.
@@ -120,6 +119,7 @@ impl Group {
         self.yield_classic_topics();
         match self.consumers.get(from.member) {
             Some(_) => Ok(&self.consumers),
+            None if from.generation <= now.moved_generation => Err(Code::UnknownMember.into()),
             // Classic members do not report their partitions, so none is known to be unclaimed.
             None if self.consumers.adopts() && !self.seats.is_empty() => Err(Code::CoordinatorLoading.into()),
             None if self.consumers.adopts() => Ok(&self.consumers),
