@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use kafka_protocol::messages::{ApiKey, MetadataRequest, OffsetFetchRequest};
-use thalweg_memory::Share;
+use thalweg_memory::{BulkWork, Share};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, yield_now};
 use tokio::time::Instant;
@@ -140,6 +140,11 @@ impl Session {
     pub(crate) async fn compute<T>(&self, entries: usize, work: impl FnOnce() -> T) -> T {
         let runner = if self.is_apart { Runner::Inline } else { self.runner(entries) };
         runner.run(async { work() }).await
+    }
+
+    /// `None` if the request runs apart. It queues for its tenant's turn after each yield, and would keep other readers waiting.
+    pub(crate) fn bulk_work(&self) -> Option<BulkWork> {
+        (!self.is_apart).then(|| self.front.parts.memory.bulk_work())
     }
 
     fn runner(&self, entries: usize) -> Runner {

@@ -161,7 +161,7 @@ impl Session {
     }
 
     async fn compress(&self, software: Software, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
-        let mut work = self.front.parts.memory.bulk_work();
+        let mut work = self.bulk_work();
         for plan in plans {
             let Ok(Plan::Read(topic, at)) = plan else { continue };
             let of_topic = topic.stream.settings.kafka.values.get("compression.type").map(String::as_str);

@@ -55,8 +55,11 @@ pub(super) struct Served {
 
 type Answer = Result<Vec<Result<Served>>>;
 
-/// Asks a shard, and returns an outcome for each cursor.
-pub(super) type Source = Arc<dyn Fn(Arc<Question>) -> BoxFuture<'static, Answer> + Send + Sync>;
+/// Makes an outcome for each cursor from a shard's response. It may wait for other readers, which is not the shard's fault.
+pub(super) type Conversion = BoxFuture<'static, Answer>;
+
+/// Asks a shard.
+pub(super) type Source = Arc<dyn Fn(Arc<Question>) -> BoxFuture<'static, Result<Conversion>> + Send + Sync>;
 
 /// The task ends when this is dropped.
 pub(super) struct Call {
@@ -132,10 +135,11 @@ fn record_bytes(outcome: &Result<Served>) -> usize {
 }
 
 async fn run(source: &Source, memory: &FetchMemory, question: Arc<Question>) -> Finished {
-    let (answer, mut memory, is_slow) = match question.max_bytes {
+    let (conversion, mut memory, is_slow) = match question.max_bytes {
         0 => (source(question.clone()).await, memory.answers.empty(), false),
         _ => read(source, memory, &question).await,
     };
+    let answer = async { conversion?.await }.await;
     let cursors = &question.cursors;
     let outcomes = answer.unwrap_or_else(|failure| cursors.iter().map(|_| Err(failure.clone())).collect());
     memory.resize(KEPT_COPIES * outcomes.iter().map(record_bytes).sum::<usize>());
@@ -153,7 +157,11 @@ async fn run(source: &Source, memory: &FetchMemory, question: Arc<Question>) -> 
 
 /// Returns the answer, its memory, and whether the shard was slow. A slow read continues only when it is its turn among
 /// the slow reads. Otherwise it is cancelled, so that it holds no memory while it waits.
-async fn read(source: &Source, memory: &FetchMemory, question: &Arc<Question>) -> (Answer, Reservation, bool) {
+async fn read(
+    source: &Source,
+    memory: &FetchMemory,
+    question: &Arc<Question>,
+) -> (Result<Conversion>, Reservation, bool) {
     // A shard returns a whole batch, however little the client asks for.
     let bytes = (COPIES * question.max_bytes).max(ANSWER_BYTES_MIN);
     let mut turn = pin!(maybe_done(memory.slow.reserve(bytes)));

@@ -101,12 +101,14 @@ impl FetchCompression {
 }
 
 /// Replaces the batches that shrink. If none does, nothing is copied.
-pub(super) async fn compress(records: &mut Bytes, codec: Codec, work: &mut BulkWork) {
+pub(super) async fn compress(records: &mut Bytes, codec: Codec, work: &mut Option<BulkWork>) {
     let mut output = Vec::new();
     let mut copied = 0;
     let mut start = 0;
     for batch in written_batches(records) {
-        work.before(batch.bytes).await;
+        if let Some(work) = work {
+            work.before(batch.bytes).await;
+        }
         if let Some(packed) = compressed(&records[start..][..batch.bytes], codec) {
             output.extend_from_slice(&records[copied..start]);
             output.extend_from_slice(&packed);
@@ -179,7 +181,7 @@ mod tests {
             }
             let mut records = writer.finish();
             let (plain, _) = unpacked(&records);
-            futures::FutureExt::now_or_never(compress(&mut records, codec, &mut thalweg_memory::Budget::default().bulk_work())).unwrap();
+            futures::FutureExt::now_or_never(compress(&mut records, codec, &mut None)).unwrap();
             prop_assert_eq!(unpacked(&records), (plain, shrinks));
         }
     }

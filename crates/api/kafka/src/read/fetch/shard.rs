@@ -15,7 +15,7 @@ use thalweg_proto::v1::{PartitionProgress, PartitionRead, ReadPartitionsRequest,
 use thalweg_types::{Partition, ShardId};
 
 use super::bookmarks::{Bookmark, Cursor};
-use super::call::{Question, Served};
+use super::call::{Conversion, Question, Served};
 use super::rack::Rack;
 use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
@@ -33,8 +33,8 @@ pub(super) struct Reader {
     pub(super) expects_newest: bool,
 }
 
-/// Returns an outcome for each cursor of the question.
-pub(super) async fn ask(reader: Arc<Reader>, question: Arc<Question>) -> Result<Vec<Result<Served>>> {
+/// Reads the batches for the cursors of the question.
+pub(super) async fn ask(reader: Arc<Reader>, question: Arc<Question>) -> Result<Conversion> {
     let Question { cursors, max_bytes, wait } = &*question;
     let ((stream, _), shard) = (cursors[0].key, cursors[0].from.route.shard);
     let stream = reader.front.parts.node.catalog.borrow().stream_by_id(stream).cloned();
@@ -65,7 +65,7 @@ pub(super) async fn ask(reader: Arc<Reader>, question: Arc<Question>) -> Result<
     for (place, progress) in open.values().flatten().zip(ends.into_iter().flat_map(|ends| ends.partitions)) {
         cursors[*place].from = cursors[*place].from.with_bounds(progress);
     }
-    served(&topic, &cursors, answer, reader.front.parts.memory.bulk_work()).await
+    Ok(Box::pin(async move { served(&topic, &cursors, answer, reader.front.parts.memory.bulk_work()).await }))
 }
 
 fn partition_read(cursor: &Cursor, max_bytes: u32) -> PartitionRead {

@@ -53,7 +53,8 @@ impl Consumer {
                 let progress = PartitionProgress { offset: from.offset + count as u64, end, ..Default::default() };
                 let records = Bytes::from(vec![from.offset as u8; count * RECORD_BYTES]);
                 let next = from.after(&PartitionChain(vec![from.route.shard]), false, progress);
-                Ok(vec![Ok(Served { records, records_end: (count > 0).then_some(next.offset), next })])
+                let served = Served { records, records_end: (count > 0).then_some(next.offset), next };
+                Ok(async { Ok(vec![Ok(served)]) }.boxed())
             }
             .boxed()
         });
