@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use thalweg_proto::SkipResponseEncoding;
 use thalweg_proto::permit::CallerPermit;
-use thalweg_proto::v1::ReadResponse;
 use thalweg_proto::v1::record_service_server::{RecordService, RecordServiceServer};
+use thalweg_proto::v1::{ReadRequest, ReadResponse};
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -117,7 +117,9 @@ impl Client {
         let link = self.pool().home()?.link();
         // Pages from memory are ready at once, and the reader must not keep its thread from other tasks.
         tokio::task::yield_now().await;
-        let read = without_copies(request(stream, shard, position, ReadOptions { max_bytes, ..Default::default() }));
+        let read = request(stream, shard, position, ReadOptions { max_bytes, ..Default::default() });
+        // With any such index, a follower that may hide records refuses the read.
+        let read = without_copies(ReadRequest { min_applied_index: 1, ..read });
         let mut records = stub::records(call_channel(link, self.options(), None));
         let page = tokio::time::timeout(READ_TIMEOUT, records.read(read)).await.ok()?.ok()?.into_inner();
         is_part_of_backlog(&page).then_some(page)

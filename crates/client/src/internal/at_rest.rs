@@ -1,7 +1,10 @@
 //! What is stored encrypted and what is not. The client's released types have no fields for this.
 
+use std::time::Duration;
+
 use thalweg_proto::v1;
 use thalweg_types::{RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use tokio::time::timeout;
 
 use crate::shard::read::{decode_batches, within};
 use crate::transport::retry::Idempotency;
@@ -10,6 +13,9 @@ use crate::{
     CallError, Client, Deliveries, Position, ProduceError, ReadError, ReadOptions, ReadPage, RecordPosition, Tail,
     TailError,
 };
+
+/// A client waits for this read, so the leader must have time to answer after a local replica that is slow.
+const HOME_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A checked batch of a page, for a caller that needs no copy of each record.
 #[derive(Clone, Debug)]
@@ -56,7 +62,8 @@ impl ReservedRead {
         let decode = |wire| decode_batches(shard, wire, 0, self.wanted_records);
         if self.is_backlog
             && client.has_replica_at_home(stream, shard)
-            && let Some(wire) = client.page_at_home(incarnation, shard, position, max_bytes).await
+            && let Ok(Some(wire)) =
+                timeout(HOME_TIMEOUT, client.page_at_home(incarnation, shard, position, max_bytes)).await
             && let Ok(page) = within::fitting(wire, reserved_bytes).map(decode).transpose()
         {
             return Ok(page);

@@ -186,6 +186,11 @@ impl ReservedMemory {
         self.taken.resize(bytes.min(self.taken.bytes()));
     }
 
+    /// Counts what an answer really takes, which exceeds the estimate if its keys need escapes.
+    pub(crate) fn settle(&mut self, bytes: usize) {
+        self.taken.resize(bytes);
+    }
+
     /// Adds the memory of another part of the same answer.
     pub(crate) fn merge(&mut self, other: ReservedMemory) {
         self.taken.merge(other.taken);

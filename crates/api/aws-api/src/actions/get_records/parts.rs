@@ -150,7 +150,7 @@ impl PageReader<'_> {
             Err((0, throttle)) => return Err(over_quota(throttle)),
             Err((admitted, _)) => admitted,
         };
-        memory.keep(writer.write(Some(self.gateway.bulk_work()), &records[..count]).await);
+        memory.settle(writer.write(Some(self.gateway.bulk_work()), &records[..count]).await);
         let unread = records.get(count);
         let is_full = unread.is_some() && (count < wanted.len() || writer.records == self.limit);
         Ok((memory, PageEnd::new(&page, unread, is_full, self.call.now)))
