@@ -18,23 +18,30 @@ use crate::replica::Replica;
 
 const PASSES_MAX: usize = 60;
 /// For so many sweeps after a change, every check visits the replica. Checks have timers of their own.
-const ACTIVE_SWEEPS: u8 = 10;
+const ACTIVE_SWEEPS: u64 = 10;
 
-/// The replicas that have changed lately, each with the sweeps for which that still counts.
+/// The replicas that have changed lately.
 #[derive(Debug, Default)]
-pub(crate) struct ActiveReplicas(Mutex<BTreeMap<GroupId, u8>>);
+pub(crate) struct ActiveReplicas(Mutex<Changes>);
+
+#[derive(Debug, Default)]
+struct Changes {
+    sweep: u64,
+    /// The sweep of each replica's last change.
+    replicas: BTreeMap<GroupId, u64>,
+}
 
 impl ActiveReplicas {
     /// The replica has applied an entry, or its role or its settings have changed.
     pub(crate) fn note(&self, group: GroupId) {
-        self.0.lock().insert(group, ACTIVE_SWEEPS);
+        let Changes { sweep, replicas } = &mut *self.0.lock();
+        replicas.insert(group, *sweep);
     }
 
     pub(super) fn count_sweep(&self) {
-        self.0.lock().retain(|_, sweeps| {
-            *sweeps -= 1;
-            *sweeps > 0
-        });
+        let Changes { sweep, replicas } = &mut *self.0.lock();
+        *sweep += 1;
+        replicas.retain(|_, changed| *sweep < *changed + ACTIVE_SWEEPS);
     }
 }
 
@@ -44,6 +51,8 @@ pub struct Scan {
     /// The last idle replica that was visited; `None` if the next pass visits all.
     last: Option<GroupId>,
     repeated: BTreeSet<GroupId>,
+    /// The sweep of the last pass.
+    sweep: u64,
 }
 
 impl Scan {
@@ -63,7 +72,7 @@ impl Scan {
     }
 
     pub(crate) fn pass(&mut self, host: &Host) -> Vec<Arc<Replica>> {
-        self.repeated.extend(host.node.active.0.lock().keys());
+        self.learn(&host.node.active);
         self.choose(&host.running.read().by_group, host.node.options.idle_visits_min)
     }
 
@@ -73,6 +82,15 @@ impl Scan {
         due.retain(|replica| has_work(replica));
         self.repeated.extend(due.iter().map(|replica| replica.group().id()));
         due
+    }
+
+    fn learn(&mut self, active: &ActiveReplicas) {
+        let changes = active.0.lock();
+        self.repeated.extend(changes.replicas.keys());
+        // The last pass was so long ago that changes since then may be forgotten.
+        if changes.sweep >= std::mem::replace(&mut self.sweep, changes.sweep) + ACTIVE_SWEEPS {
+            self.repeat_all();
+        }
     }
 
     fn choose<T: Clone>(&mut self, all: &BTreeMap<GroupId, T>, idle_min: usize) -> Vec<T> {
@@ -95,6 +113,19 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_change_is_in_the_next_pass_however_late_that_is() {
+        let all = BTreeMap::from_iter((1..100).map(|group| (GroupId(group), group)));
+        for sweeps in 0..3 * ACTIVE_SWEEPS {
+            let (active, mut scan) = (ActiveReplicas::default(), Scan::default());
+            scan.choose(&all, 1);
+            active.note(GroupId(50));
+            (0..sweeps).for_each(|_| active.count_sweep());
+            scan.learn(&active);
+            assert!(scan.choose(&all, 1).contains(&50), "after {sweeps} sweeps");
+        }
+    }
 
     proptest! {
         #[test]
