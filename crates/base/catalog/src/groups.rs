@@ -187,9 +187,9 @@ impl ConsumerGroup {
         self.shard_starts.get(&shard).map(|start| start.after)
     }
 
-    /// The group in another generation.
+    /// The group in a generation of another catalog. That cluster's feature level may be too low for `moved_at`.
     pub(crate) fn in_generation(&self, generation: u64) -> ConsumerGroup {
-        let mut group = ConsumerGroup { generation, ..self.clone() };
+        let mut group = ConsumerGroup { generation, moved_at: None, ..self.clone() };
         group.shard_starts.values_mut().for_each(|start| start.generation = generation);
         group
     }

@@ -186,6 +186,18 @@ fn a_damaged_definition_is_refused_with_the_reason() {
 }
 
 #[test]
+fn a_restored_group_lacks_the_time_of_its_move_because_older_nodes_would_drop_it() {
+    let mut source = cluster_with_stream(1);
+    let creation = CatalogOperation::CreateKafkaGroup { stream: name("s"), group: "g".to_owned(), creator: None };
+    ask(&mut source, creation, at_hour(1)).unwrap();
+    let mut definition = StreamDefinition::of(stream(&source));
+    definition.groups[0].moved_at = Some(at_hour(2));
+    let mut catalog = cluster(&["a", "b", "c"]);
+    begin(&mut catalog, &definition, "b1").unwrap();
+    assert_eq!(stream(&catalog).loading.as_ref().unwrap().groups["g"].moved_at, None);
+}
+
+#[test]
 fn a_job_learns_only_from_its_newest_state_and_a_backup_has_that() {
     let mut catalog = cluster_with_stream(1);
     let mut change = |change: &str| {
