@@ -96,8 +96,6 @@ def test_the_first_commit_of_a_group_does_not_cost_its_owner_the_partitions(owne
 def test_a_member_that_has_not_heard_of_a_seek_cannot_undo_it(owner):
     topic = owner.topic
     assert owner.commit(5) == 0
-    # Epochs count seconds, and the grant has raised this one ahead of the clock.
-    time.sleep(3)
     topic.cluster.run("group", "seek", topic.name, topic.name, "--to", "trim-horizon", "--yes")
     change_coordinator(topic)
     assert (owner.commit(6), owner.heartbeat()) == (UNKNOWN_MEMBER_ID, UNKNOWN_MEMBER_ID)

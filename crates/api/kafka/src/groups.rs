@@ -201,13 +201,14 @@ impl Kafka {
 
     /// Returns whether any group has members.
     fn tick(&self) -> bool {
+        let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
         let Some(tenure) = tenure.as_mut() else { return false };
         let now = self.now(tenure);
         tenure.ticked = now.at;
         tenure.groups.values_mut().for_each(|group| group.tick(now));
         for (name, group) in tenure.groups.extract_if(.., |_, group| group.is_finished()) {
-            let had_consumers = group.consumers().epoch() > 0;
+            let had_consumers = group.consumers().epoch() > 0 || catalog.assigned_group(&name) > Some(0);
             tenure.lingering.extend(group.slot.filter(|_| had_consumers).map(|slot| (name.clone(), slot)));
             tenure.emptied.extend((now.is_taking_over && tenure.emptied.len() < GROUPS_MAX).then_some(name));
         }
@@ -292,6 +293,11 @@ fn generation_at(time: UnixMillis) -> i32 {
     i32::try_from(time.secs().saturating_sub(GENERATIONS_SINCE_SECS)).unwrap_or(0)
 }
 
+/// The generation that the clock showed when the group was last moved in any of these streams.
+fn last_move<'s>(catalog: &Catalog, group: &str, streams: impl IntoIterator<Item = &'s StreamName>) -> Option<i32> {
+    streams.into_iter().filter_map(|it| catalog.stream(it)?.groups.get(group)?.moved_at).max().map(generation_at)
+}
+
 impl Tenure {
     fn new(catalog: Arc<Catalog>) -> Tenure {
         let now = Instant::now();
@@ -322,9 +328,8 @@ impl Tenure {
         };
         now.had_offsets = saved.iter().any(|(_, group)| is_inherited(group) || group.created_at < began);
         now.had_consumers = inherited.assigned_group(name).is_some();
-        // A generation of the same second has most likely begun because of the move.
-        let moves = saved.iter().filter_map(|(_, group)| Some(generation_at(group.moved_at?) - 1));
-        now.moved_generation = moves.fold(0, i32::max);
+        // The heartbeats of classic members name no topics.
+        *now = now.after_move(saved.iter().filter_map(|(_, group)| group.moved_at).max().map(generation_at));
         // The commit of an adopted member must not undo a move, or a dismissal by this coordinator.
         now.is_taking_over &= !self.emptied.contains(name)
             && saved.iter().all(|(stream, group)| is_inherited(group) || is_first_commit(stream, group));

@@ -29,6 +29,7 @@ use thalweg_types::{Partition, ShardId};
 use super::admin::streams_of;
 use super::consumers::TopicPartition;
 use super::group::Identity;
+use super::last_move;
 use super::membership::is_classic_id;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
@@ -96,14 +97,17 @@ impl Session {
         let generation = request.generation_id_or_member_epoch;
         let from = Identity { member: &request.member_id, instance: request.group_instance_id.as_deref(), generation };
         let mut partitions = Vec::new();
+        let mut moved = None;
         for topic in &request.topics {
             let Some(stream) = stream_name(&topic.name).ok().and_then(|name| catalog.stream(&name)) else { continue };
             let numbers = topic.partitions.iter().flat_map(|it| Partition::try_from(it.partition_index));
             partitions.extend(numbers.map(|partition| (stream.id, partition)));
+            moved = moved.max(last_move(catalog, &request.group_id, [&stream.name]));
         }
         // A new coordinator must not adopt a member of the consumer protocol as a classic one.
         let may_be_consumer = self.version >= MEMBER_EPOCHS_SINCE && generation >= 0 && !is_classic_id(from.member);
         self.in_group(&request.group_id, |group, now| {
+            let now = now.after_move(moved);
             let is_consumer = group.consumers().get(from.member).is_some();
             if !is_consumer && (!may_be_consumer || group.has_classic_member(from.member)) {
                 return group.may_commit(from, now).map(|()| Refusals::new());

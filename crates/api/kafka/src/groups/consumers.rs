@@ -432,7 +432,7 @@ impl Consumers {
     }
 
     /// Whether a dismissed member reads a stream that was replaced. For its client, the new stream has the same partitions.
-    fn awaits_dismissed(&mut self) -> bool {
+    pub(super) fn awaits_dismissed(&mut self) -> bool {
         self.has_dismissed = self.has_dismissed && self.members.values().any(|it| it.presence == Presence::Dismissed);
         self.has_dismissed && {
             let streams = BTreeSet::from_iter(self.layout.values().map(|(stream, _)| *stream));

@@ -69,6 +69,21 @@ pub(super) struct Now {
     pub(super) coordinator_since: Instant,
 }
 
+impl Now {
+    /// The same time, for a member whose topics were last moved when the clock showed this generation.
+    pub(super) fn after_move(self, moved: Option<i32>) -> Now {
+        let recent_secs = (TAKEOVER + (self.at - self.coordinator_since)).as_secs();
+        let moved_generation = match moved {
+            None => 0,
+            // Generations can run ahead of the clock, so they do not show whether a member has heard of a recent move.
+            Some(moved) if i64::from(self.generation) - i64::from(moved) < recent_secs as i64 => i32::MAX,
+            // A generation of the same second has most likely begun because of the move.
+            Some(moved) => moved - 1,
+        };
+        Now { moved_generation, ..self }
+    }
+}
+
 /// The member and the generation that a request names.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity<'r> {

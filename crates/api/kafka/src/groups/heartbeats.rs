@@ -18,6 +18,7 @@ use thalweg_types::{Partition, StreamName};
 
 use super::consumers::{Assigned, Assignor, Heartbeat, JOINING, LEAVING, Layout, RESTARTING, Resolved, TopicPartition};
 use super::group::{CONSUMER, Member, TOPICS_MAX, too_many_topics};
+use super::last_move;
 use super::membership::{MEMBER_ID_BYTES_MAX, check_name};
 use crate::connection::{Session, stream_name};
 use crate::failure::{Code, Result};
@@ -147,7 +148,8 @@ impl Session {
             resolved: self.resolve(id, request).await?,
             owned: owned(&self.catalog(), request),
         };
-        let plan = self.in_group(name, |group, now| group.hear_consumer(beat, now))?;
+        let moved = last_move(&self.catalog(), name, beat.resolved.iter().flat_map(|resolved| &resolved.topics));
+        let plan = self.in_group(name, |group, now| group.hear_consumer(beat, now.after_move(moved)))?;
         let targets = match plan {
             Some(plan) => Some(self.compute(plan.entries(), || plan.targets()).await),
             None => None,

@@ -375,12 +375,40 @@ fn a_classic_generation_in_another_topic_does_not_end_the_wait_for_a_late_owner(
 fn a_new_coordinator_adopts_no_member_from_before_a_seek() {
     let (mut story, mut a, _) = pair();
     story.pass(10 * SECOND);
+    let moved = story.now.generation;
+    story.now.generation += 1000;
     story.change_coordinator();
-    story.now.moved_generation = story.now.generation;
+    story.now = story.now.after_move(Some(moved));
     assert_eq!(story.commit(&a, a.epoch, *a.owned.first().unwrap()), Err(Code::UnknownMember));
     assert_eq!(story.send(&mut a).unwrap_err().code, Code::UnknownMember);
     let classic = Identity { member: "classic", instance: None, generation: 100 };
     assert_eq!(story.group.may_commit(classic, story.now).unwrap_err().code, Code::UnknownMember);
+}
+
+#[test]
+fn an_epoch_that_is_above_a_seek_counts_only_if_the_seek_is_old() {
+    for (seconds_ago, is_adopted) in [(0, false), (59, false), (61, true)] {
+        let (mut story, mut a, _) = pair();
+        story.change_coordinator();
+        story.now = story.now.after_move(Some(story.now.generation - seconds_ago));
+        a.reported = None;
+        assert_eq!(story.send(&mut a).is_ok(), is_adopted, "{seconds_ago} s");
+    }
+}
+
+#[test]
+fn a_classic_member_waits_for_the_readers_of_a_topic_that_was_replaced() {
+    let (mut story, mut a, mut b) = pair();
+    for stream in [STREAM, StreamId(2)] {
+        story.group.follow(|_| None, |_| Some(Incarnation { stream, is_topic: true }));
+        story.group.set_layout(|| [(topic(), (stream, 6))].into());
+    }
+    let mut joined = story.join_classic(topic());
+    story.pass(2 * GATHERING_MAX);
+    assert!(joined.try_recv().is_err());
+    assert_eq!(story.settle([&mut a, &mut b]), [0, 0]);
+    story.pass(SECOND);
+    assert!(joined.try_recv().unwrap().is_ok());
 }
 
 #[test]

@@ -79,6 +79,9 @@ impl Group {
     /// Whether the classic members may receive the partitions of their topics.
     pub(super) fn have_consumers_released(&mut self, now: Now) -> bool {
         self.yield_classic_topics();
+        if self.consumers.awaits_dismissed() {
+            return false;
+        }
         let topics = self.seats.values().flat_map(|seat| seat.member.topics.difference(&self.adopted_topics));
         self.consumers.has_released() && !self.consumers.may_have_absent_owner(topics, now)
     }
