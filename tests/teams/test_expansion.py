@@ -5,6 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import cache, partial, reduce
+from statistics import median
 
 import pytest
 
@@ -229,6 +230,27 @@ def test_no_compressed_batch_unpacks_beyond_the_budget(bench):
             )
 
     bench.assert_withstands(rows())
+
+
+def test_packed_batches_on_new_connections_do_not_keep_the_threads_from_another_team(bench):
+    produce = KafkaMethod("Produce", 8)
+    request = produce.prepare(filled(produce.fields, bench.names | {"Records": kafka_batch(500_000)}))
+    send = partial(produce.send, bench.team_a.address, bench.team_a.key, request)
+    describe = partial(bench.team_b.aws("kinesis").describe_stream_summary, StreamName=bench.team_b.stream)
+
+    def seconds_of(call):
+        began = time.monotonic()
+        call()
+        return time.monotonic() - began
+
+    describe()
+    alone, waits = seconds_of(send), []
+    with ThreadPoolExecutor(AT_ONCE) as threads:
+        sent = [threads.submit(send) for _ in range(4 * AT_ONCE)]
+        while not all(it.done() for it in sent):
+            waits.append(seconds_of(describe))
+    print(f"\none batch takes {alone * 1e3:.0f} ms, and the other team waits {median(waits) * 1e3:.0f} ms")
+    assert median(waits) < alone / 4
 
 
 def test_no_video_fragment_of_tiny_frames_expands_beyond_the_budget(bench):

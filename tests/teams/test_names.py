@@ -9,6 +9,7 @@ from itertools import count
 import pytest
 
 from methods import APIS, filled
+from put_media import RefusedError, Upload
 from resources import PLAUSIBLE, add_jobs, by_arn, by_id, by_job, by_name
 from teams import Node
 
@@ -75,6 +76,19 @@ def test_a_refusal_does_not_tell_an_existing_stream_from_a_missing_one(node, api
     ]
     assert len(existing) > 50
     assert not faults, "\n".join(faults)
+
+
+@pytest.mark.parametrize("header", ["x-amzn-stream-name", "x-amzn-stream-arn"])
+def test_put_media_does_not_tell_an_existing_stream_from_a_missing_one(node, header):
+    arn = node.team_b.aws("kinesisvideo").describe_stream(StreamName="team-b-camera")["StreamInfo"]["StreamARN"]
+
+    def refusal(team):
+        stream = (arn if header.endswith("arn") else "team-b-camera").replace("team-b", team)
+        with pytest.raises(RefusedError) as refused:
+            Upload(node.team_a.address, {header: stream, "x-amzn-fragment-timecode-type": "ABSOLUTE"}, node.team_a.key)
+        return str(refused.value).replace(team, "")
+
+    assert refusal("team-b") == refusal("team-c")
 
 
 @pytest.mark.parametrize("api", APIS)
