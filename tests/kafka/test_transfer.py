@@ -181,21 +181,26 @@ def test_a_consumer_leaves_a_failed_follower_and_misses_nothing(zones, fault):
 
 
 def test_java_leaves_a_silent_follower_before_its_own_timeout(zones):
-    topic = Topic(zones, 1).create(shards=1)
+    """It needs two healthy leaders: one closes its connection, and the other is asked for the metadata."""
+    topic = Topic(zones, 3).create(shards=3)
     producer = topic.producer()
-    metadata = producer.list_topics(topic.name)
-    leader = metadata.topics[topic.name].partitions[0].leader
-    victim = min({1, 2, 3} - {leader, metadata.controller_id})
+
+    def partitions_by_leader():
+        return {it.leader: it.id for it in producer.list_topics(topic.name).topics[topic.name].partitions.values()}
+
+    eventually(lambda: partitions_by_leader().keys() == {1, 2, 3})
+    coordinator = producer.list_topics(topic.name).controller_id
+    victim, partition = min({1, 2, 3} - {coordinator}), partitions_by_leader()[coordinator]
     command = [*java("Client", {"client.rack": f"zone-{victim}"}), "read", zones.servers, topic.name, "java", "2"]
     with ThreadPoolExecutor() as pool:
-        producer.produce(topic.name, key="key", value="before")
+        producer.produce(topic.name, key="key", value="before", partition=partition)
         read = pool.submit(printed, command)
         eventually(lambda: zones.metric("read_bytes_total")[victim - 1] > 0)
         zones.nodes[victim - 1].send_signal(signal.SIGSTOP)
-        producer.produce(topic.name, key="key", value="after")
+        producer.produce(topic.name, key="key", value="after", partition=partition)
         assert producer.flush(RECOVERY_SECONDS) == 0
         before = time.monotonic()
-        eventually(lambda: zones.metric("read_bytes_total", [leader - 1])[0] > 0)
+        eventually(lambda: zones.metric("read_bytes_total", [coordinator - 1])[0] > 0)
         assert time.monotonic() - before < RECOVERY_SECONDS
         zones.nodes[victim - 1].kill()
         assert read.result() == [("key", "before"), ("key", "after")]

@@ -221,7 +221,10 @@ impl Session {
         loop {
             match timeout(interval, frames.wait(io)).await {
                 Ok(has_request) => return Ok(has_request),
-                Err(_) if began.elapsed() >= IDLE_TIMEOUT || self.may_prefer_silent_broker() => return Ok(false),
+                Err(_) if began.elapsed() >= IDLE_TIMEOUT => return Ok(false),
+                Err(_) if self.may_prefer_silent_broker() => {
+                    return Ok(timeout(self.front.closing_delay(), frames.wait(io)).await.unwrap_or(false));
+                }
                 Err(_) => self.check_login(None)?,
             }
         }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
 use thalweg_catalog::Catalog;
@@ -17,6 +18,9 @@ use super::{Session, stream_name};
 use crate::Kafka;
 use crate::failure::{Code, Result};
 
+const CLOSING_STEP: Duration = Duration::from_millis(250);
+const CLOSING_STEPS_MAX: usize = 8;
+
 impl Kafka {
     /// Makes each consumer and idempotent producer refresh its metadata, because another broker has fallen silent.
     pub fn request_refresh(&self) {
@@ -25,6 +29,13 @@ impl Kafka {
 
     pub(super) fn refreshes(&self) -> u64 {
         self.refreshes.load(Ordering::Relaxed)
+    }
+
+    /// How long this node waits before it closes a connection to cause a refresh. Java's client asks a broker to which it
+    /// is still connected. If all healthy brokers closed at once, that would be the silent one.
+    pub(super) fn closing_delay(&self) -> Duration {
+        let rank = (self.parts.cluster)().nodes().iter().filter(|node| node.id < self.parts.id).count();
+        CLOSING_STEP * (rank % CLOSING_STEPS_MAX) as u32
     }
 
     /// Returns true when this node is cut off and ends its calls. The request in progress may never complete then.
