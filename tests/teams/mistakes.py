@@ -45,7 +45,8 @@ def kinesis_flood(team):
 
 @clients(80)
 def kinesis_unread_pages(team):
-    send_and_stall(team, kinesis_request(team.address, team.key, "GetRecords", ShardIterator=team.iterator()))
+    """A node that is short of memory sends small pages. A single one would fit into the socket, and hold no memory."""
+    send_and_stall(team, 20 * kinesis_request(team.address, team.key, "GetRecords", ShardIterator=team.iterator()))
 
 
 @clients(40)
