@@ -10,8 +10,9 @@ use thalweg_types::{ShardId, StreamId};
 
 /// Shards whose slot is the same replace each other's sizes.
 const SLOTS: usize = 4_096;
-/// A shard also counts the log entry around each batch towards the size of a read.
-const ENTRY_BYTES: usize = 64;
+/// A shard also counts the log entry around each batch towards the size of a read, including the id of an SDK's call. An
+/// estimate that is slightly too high costs less than a second read.
+const ENTRY_BYTES: usize = 128;
 
 type ShardKey = (StreamId, ShardId);
 
