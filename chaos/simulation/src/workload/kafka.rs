@@ -203,9 +203,11 @@ impl Shared {
 
     fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark]) {
         let mut ledger = self.ledger(partition.stream);
+        // The retry of a batch that is already compacted has no offset.
+        let is_compacted = first_offset == -1 && self.world.plan.features.compaction.is_some();
         for (offset, mark) in (first_offset..).zip(marks) {
             ledger.settle(*mark, Some(now_ns()));
-            if partition.stream == TOPIC {
+            if partition.stream == TOPIC && !is_compacted {
                 self.check(ledger.place(partition.index, offset, *mark));
             }
         }
