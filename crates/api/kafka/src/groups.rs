@@ -253,6 +253,8 @@ impl Kafka {
         let streams = now.is_taking_over.then(|| admin::streams_of(&catalog, name)).into_iter().flatten();
         let saved = Vec::from_iter(streams.filter_map(|it| Some((it, catalog.stream(it)?.groups.get(name)?))));
         tenure.add_history(&mut now, name, &saved, self.parts.node.clock.now());
+        // The heartbeats of classic members name no topics.
+        let now = now.after_move(last_move(&catalog, name, saved.iter().map(|(stream, _)| *stream)));
         let incarnation_of = |topic: &StreamName| {
             let stream = catalog.stream(topic)?;
             Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
@@ -328,8 +330,6 @@ impl Tenure {
         };
         now.had_offsets = saved.iter().any(|(_, group)| is_inherited(group) || group.created_at < began);
         now.had_consumers = inherited.assigned_group(name).is_some();
-        // The heartbeats of classic members name no topics.
-        *now = now.after_move(saved.iter().filter_map(|(_, group)| group.moved_at).max().map(generation_at));
         // The commit of an adopted member must not undo a move, or a dismissal by this coordinator.
         now.is_taking_over &= !self.emptied.contains(name)
             && saved.iter().all(|(stream, group)| is_inherited(group) || is_first_commit(stream, group));

@@ -85,6 +85,14 @@ impl Story {
         self.now.had_consumers = true;
     }
 
+    /// The group learns of its topic, and then of another stream with the same name.
+    fn replace_topic(&mut self) {
+        for stream in [STREAM, StreamId(2)] {
+            self.group.follow(|_| None, |_| Some(Incarnation { stream, is_topic: true }));
+            self.group.set_layout(|| [(topic(), (stream, self.partitions))].into());
+        }
+    }
+
     fn pass(&mut self, time: Duration) {
         self.now.at += time;
         self.now.generation += time.as_secs() as i32;
@@ -399,10 +407,7 @@ fn an_epoch_that_is_above_a_seek_counts_only_if_the_seek_is_old() {
 #[test]
 fn a_classic_member_waits_for_the_readers_of_a_topic_that_was_replaced() {
     let (mut story, mut a, mut b) = pair();
-    for stream in [STREAM, StreamId(2)] {
-        story.group.follow(|_| None, |_| Some(Incarnation { stream, is_topic: true }));
-        story.group.set_layout(|| [(topic(), (stream, 6))].into());
-    }
+    story.replace_topic();
     let mut joined = story.join_classic(topic());
     story.pass(2 * GATHERING_MAX);
     assert!(joined.try_recv().is_err());
@@ -414,10 +419,7 @@ fn a_classic_member_waits_for_the_readers_of_a_topic_that_was_replaced() {
 #[test]
 fn a_restored_topic_is_withheld_until_all_members_have_stopped_reading_the_former_one() {
     let (mut story, mut a, mut b) = pair();
-    for stream in [STREAM, StreamId(2)] {
-        story.group.follow(|_| None, |_| Some(Incarnation { stream, is_topic: true }));
-        story.group.set_layout(|| [(topic(), (stream, 6))].into());
-    }
+    story.replace_topic();
     assert_eq!(story.settle([&mut a]), [0]);
     assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
 }
