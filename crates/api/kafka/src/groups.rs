@@ -266,7 +266,11 @@ impl Kafka {
                 group.set_layout(|| heartbeats::layout_of(&catalog, &*topics));
                 group.followed = Some(catalog.revision());
             }
-            return step(group, now);
+            let outcome = step(group, now);
+            if now.is_taking_over {
+                group.follow_for_adopted(saved.iter().map(|(stream, group)| (*stream, group.generation)));
+            }
+            return outcome;
         }
         let saved = saved.into_iter().map(|(stream, group)| (stream.clone(), group.generation)).collect();
         let mut group = Group::new(shares.members.clone(), saved);

@@ -28,9 +28,9 @@ use thalweg_types::{Partition, ShardId};
 
 use super::admin::streams_of;
 use super::consumers::TopicPartition;
-use super::group::Identity;
-use super::last_move;
+use super::group::{Commit, Identity};
 use super::membership::is_classic_id;
+use super::{generation_at, last_move};
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
 use crate::read::{Shards, Topic, oldest};
@@ -98,21 +98,21 @@ impl Session {
         let from = Identity { member: &request.member_id, instance: request.group_instance_id.as_deref(), generation };
         let mut partitions = Vec::new();
         let mut moved = None;
+        let mut created = None;
         for topic in &request.topics {
             let Some(stream) = stream_name(&topic.name).ok().and_then(|name| catalog.stream(&name)) else { continue };
             let numbers = topic.partitions.iter().flat_map(|it| Partition::try_from(it.partition_index));
             partitions.extend(numbers.map(|partition| (stream.id, partition)));
             moved = moved.max(last_move(catalog, &request.group_id, [&stream.name]));
+            if !stream.groups.contains_key(request.group_id.as_str()) {
+                created = created.max(Some(generation_at(stream.created_at)));
+            }
         }
         // A new coordinator must not adopt a member of the consumer protocol as a classic one.
         let may_be_consumer = self.version >= MEMBER_EPOCHS_SINCE && generation >= 0 && !is_classic_id(from.member);
         self.in_group(&request.group_id, |group, now| {
-            let now = now.after_move(moved);
-            let is_consumer = group.consumers().get(from.member).is_some();
-            if !is_consumer && (!may_be_consumer || group.has_classic_member(from.member)) {
-                return group.may_commit(from, now).map(|()| Refusals::new());
-            }
-            let consumers = group.committing_consumers(from, now)?;
+            let commit = Commit { from, may_be_consumer, moved, created };
+            let Some(consumers) = group.check_committer(commit, now)? else { return Ok(Refusals::new()) };
             let refusal = |it| Some((it, consumers.may_commit(from.member, generation, it).err()?.code));
             Ok(partitions.into_iter().filter_map(refusal).collect())
         })

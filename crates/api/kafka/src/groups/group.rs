@@ -26,6 +26,7 @@ use crate::failure::{Code, Failure, Result};
 use following::Dismissed;
 pub(super) use following::Incarnation;
 pub(super) use member::Member;
+pub(super) use mixed::Commit;
 use owners::Owner;
 pub(super) use owners::Party;
 
@@ -81,6 +82,11 @@ impl Now {
             Some(moved) => moved - 1,
         };
         Now { moved_generation, ..self }
+    }
+
+    /// The same time, for a member that reads a topic which was created when the clock showed this generation.
+    fn after_creation(self, created: Option<i32>) -> Now {
+        Now { moved_generation: self.moved_generation.max(created.unwrap_or(0) - 1), ..self }
     }
 }
 

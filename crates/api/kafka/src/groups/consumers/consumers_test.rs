@@ -394,6 +394,22 @@ fn a_new_coordinator_adopts_no_member_from_before_a_seek() {
 }
 
 #[test]
+fn a_seek_dismisses_a_classic_member_that_was_adopted_after_a_member_of_another_topic() {
+    let (mut story, mut a, _) = pair();
+    let other: StreamName = "other".parse().unwrap();
+    story.change_coordinator();
+    story.group = Group::new(Share::new(1 << 20), [(other.clone(), 5)].into());
+    assert_eq!(story.settle([&mut a]), [3]);
+    let classic = Identity { member: "classic", instance: None, generation: 100 };
+    story.group.heartbeat(classic, story.now).unwrap();
+    story.group.follow_for_adopted([(&other, 5)]);
+    for (generation, expected) in [(5, Ok(())), (6, Err(Code::UnknownMember.into()))] {
+        story.group.follow(|stream| (*stream == other).then_some(generation), |_| None);
+        assert_eq!(story.group.may_commit(classic, story.now), expected);
+    }
+}
+
+#[test]
 fn an_epoch_that_is_above_a_seek_counts_only_if_the_seek_is_old() {
     for (seconds_ago, is_adopted) in [(0, false), (59, false), (61, true)] {
         let (mut story, mut a, _) = pair();

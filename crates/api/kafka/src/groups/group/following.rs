@@ -57,12 +57,21 @@ impl Group {
         }
     }
 
+    /// Follows all streams in which the group has offsets while a member is adopted, because it may read any of them.
+    pub(in crate::groups) fn follow_for_adopted<'s>(&mut self, saved: impl IntoIterator<Item = (&'s StreamName, u64)>) {
+        if self.seats.values().any(|seat| seat.adopted.is_some()) {
+            for (stream, generation) in saved {
+                self.stream_generations.entry(stream.clone()).or_insert(generation);
+            }
+        }
+    }
+
     pub(super) fn forget_other_topics(&mut self) {
         self.stream_generations.retain(|stream, _| self.topics.contains(stream));
         self.incarnations.retain(|topic, known| self.topics.contains(topic) || self.consumers.reads(known.stream));
     }
 
-    fn dismiss(&mut self) {
+    pub(super) fn dismiss(&mut self) {
         for (id, mut seat) in std::mem::take(&mut self.seats) {
             seat.refuse(Code::UnknownMember);
             let until = seat.heard + seat.member.session;

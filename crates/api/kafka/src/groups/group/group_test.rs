@@ -93,6 +93,15 @@ impl Story {
     fn commit(&mut self, member: &str, generation: i32) -> Option<Code> {
         self.group.may_commit(from(member, generation), self.now).err().map(|failure| failure.code)
     }
+
+    fn check(&mut self, commit: Commit<'_>) -> Option<Code> {
+        self.group.check_committer(commit, self.now).err().map(|failure| failure.code)
+    }
+}
+
+/// A commit of a classic member, in old topics in which the group was never moved.
+fn commit_of(member: &str, generation: i32) -> Commit<'_> {
+    Commit { from: from(member, generation), may_be_consumer: false, moved: None, created: None }
 }
 
 fn from(member: &str, generation: i32) -> Identity<'_> {
@@ -189,6 +198,34 @@ fn a_member_that_was_taken_over_is_dismissed_by_a_move_and_not_taken_over_again(
     assert_eq!(story.commit("a", 7), None);
     story.group.follow(|_| Some(6), |_| None);
     assert_eq!(story.commit("a", 7), Some(Code::UnknownMember));
+}
+
+#[test]
+fn a_commit_in_one_topic_does_not_adopt_a_classic_member_whose_other_topic_was_moved() {
+    let mut story = Story::taking_over();
+    let moved = Some(story.now.generation - 1);
+    story.now = story.now.after_move(moved);
+    let in_other_topic = commit_of("a", 7);
+    let in_moved_topic = Commit { moved, ..in_other_topic };
+    assert_eq!([story.check(in_other_topic), story.check(in_moved_topic)], [Some(Code::UnknownMember); 2]);
+    // Such a member names all its topics when it is adopted.
+    story.now.had_consumers = true;
+    assert_eq!(story.check(Commit { may_be_consumer: true, ..in_other_topic }), None);
+    assert_eq!(story.check(Commit { may_be_consumer: true, ..in_moved_topic }), Some(Code::UnknownMember));
+}
+
+#[test]
+fn a_member_from_before_the_creation_of_a_topic_cannot_make_the_first_commit_in_it() {
+    for (created, expected) in [(7, None), (8, Some(Code::UnknownMember))] {
+        let commit = Commit { created: Some(created), ..commit_of("a", 7) };
+        assert_eq!(Story::taking_over().check(commit), expected);
+        assert_eq!(Story::taking_over().check(Commit { may_be_consumer: true, ..commit }), expected);
+        let mut story = Story::taking_over();
+        assert_eq!([story.beat("a", 7), story.beat("b", 7)], [None, None]);
+        assert_eq!([story.check(commit), story.beat("b", 7)], [expected; 2]);
+    }
+    // Kafka Streams creates topics while it assigns, and so after the generation has begun.
+    assert_eq!(Story::stable().check(Commit { created: Some(101), ..commit_of("a", 100) }), None);
 }
 
 #[test]

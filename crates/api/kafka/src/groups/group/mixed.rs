@@ -9,6 +9,18 @@ use super::{Group, Identity, Member, Now, TOPICS_MAX, too_many_topics};
 use crate::failure::{Code, Result};
 use crate::groups::consumers::{Assigned, Consumers, Heartbeat, JOINING, Layout, Plan, Targets};
 
+/// A commit, as far as the check of its sender is concerned.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Commit<'r> {
+    pub(in crate::groups) from: Identity<'r>,
+    /// Whether an unknown sender counts as a member of the consumer protocol.
+    pub(in crate::groups) may_be_consumer: bool,
+    /// The generation that the clock showed when the group was last moved in the commit's topics.
+    pub(in crate::groups) moved: Option<i32>,
+    /// The same for the creation of the newest of those topics in which the group has no offsets yet.
+    pub(in crate::groups) created: Option<i32>,
+}
+
 impl Group {
     pub(in crate::groups) fn consumers(&self) -> &Consumers {
         &self.consumers
@@ -17,10 +29,6 @@ impl Group {
     /// Whether it has members, and all of them use the consumer protocol.
     pub(in crate::groups) fn uses_consumer_protocol(&self) -> bool {
         self.seats.is_empty() && !self.consumers.is_empty()
-    }
-
-    pub(in crate::groups) fn has_classic_member(&self, id: &str) -> bool {
-        self.seats.contains_key(id)
     }
 
     /// Whether the coordinator can forget it. A takeover remembers which partitions have no owner elsewhere.
@@ -114,6 +122,21 @@ impl Group {
             self.collect_topics();
             self.end_joining(now);
         }
+    }
+
+    /// Checks the sender of a commit. If it uses the consumer protocol, the caller has to check each partition too.
+    pub(in crate::groups) fn check_committer(&mut self, commit: Commit<'_>, now: Now) -> Result<Option<&Consumers>> {
+        let Commit { from, may_be_consumer, moved, created } = commit;
+        if self.consumers.get(from.member).is_some() || may_be_consumer && !self.seats.contains_key(from.member) {
+            return self.committing_consumers(from, now.after_move(moved).after_creation(created)).map(Some);
+        }
+        let is_adopted = self.seats.get(from.member).is_some_and(|seat| seat.adopted.is_some());
+        if is_adopted && created.is_some_and(|created| from.generation < created) {
+            // The members have their positions from a deleted topic of the same name.
+            self.dismiss();
+        }
+        // A commit adopts a classic member for all its topics, so a move in any topic of the group still applies.
+        self.may_commit(from, now.after_creation(created)).map(|()| None)
     }
 
     /// Checks that a commit may be from a member of the consumer protocol. Its partitions are checked one by one.
