@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
 use thalweg_catalog::Catalog;
-use thalweg_types::Partition;
+use thalweg_types::{Partition, UnixMillis};
 use tokio::time::Instant;
 
 use super::detour::Leaders;
@@ -18,7 +18,7 @@ use super::{Session, stream_name};
 use crate::Kafka;
 use crate::failure::{Code, Result};
 
-const CLOSING_STEP: Duration = Duration::from_millis(250);
+const CLOSING_STEP_MS: u64 = 250;
 const CLOSING_STEPS_MAX: usize = 8;
 
 impl Kafka {
@@ -34,8 +34,9 @@ impl Kafka {
     /// How long this node waits before it closes a connection to cause a refresh. Java's client asks a broker to which it
     /// is still connected. If all healthy brokers closed at once, that would be the silent one.
     pub(super) fn closing_delay(&self) -> Duration {
-        let rank = (self.parts.cluster)().nodes().iter().filter(|node| node.id < self.parts.id).count();
-        CLOSING_STEP * (rank % CLOSING_STEPS_MAX) as u32
+        let nodes = (self.parts.cluster)().nodes();
+        let rank = nodes.iter().filter(|node| node.id < self.parts.id).count();
+        until_closing_step(rank, nodes.len(), self.parts.node.clock.now())
     }
 
     /// Returns true when this node is cut off and ends its calls. The request in progress may never complete then.
@@ -43,6 +44,15 @@ impl Kafka {
         let is_ending = self.parts.node.calls_end.clone().wait_for(Option::is_some).await.is_ok();
         is_ending && (self.parts.cluster)().is_cut_off()
     }
+}
+
+/// The brokers take turns by the wall clock. They share no other time: each notices the silence by itself, and each
+/// connection has its own idle timer.
+fn until_closing_step(rank: usize, brokers: usize, now: UnixMillis) -> Duration {
+    let steps = brokers.clamp(1, CLOSING_STEPS_MAX);
+    let period_ms = steps as u64 * CLOSING_STEP_MS;
+    let offset_ms = (rank % steps) as u64 * CLOSING_STEP_MS;
+    Duration::from_millis((period_ms + offset_ms - now.0 % period_ms) % period_ms)
 }
 
 impl Session {
@@ -102,6 +112,22 @@ impl Session {
         match self.caller() {
             Err(why) if !is_login && (self.front.parts.cluster)().may_be_stricter() => Err(why.to_owned()),
             _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_brokers_close_a_step_apart_whenever_their_idle_timers_expire() {
+        for brokers in 2..=CLOSING_STEPS_MAX {
+            let closes_at = |rank, ms| ms + until_closing_step(rank, brokers, UnixMillis(ms)).as_millis() as u64;
+            for other_ms in (8_000..12_000).step_by(10) {
+                assert!(closes_at(0, 10_030).abs_diff(closes_at(1, other_ms)) >= CLOSING_STEP_MS);
+                assert!(closes_at(1, other_ms) < other_ms + brokers as u64 * CLOSING_STEP_MS);
+            }
         }
     }
 }
