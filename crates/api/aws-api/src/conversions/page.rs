@@ -19,17 +19,19 @@ pub(crate) fn records<'p>(
     page: &'p PageAtRest,
     count_max: usize,
 ) -> Vec<PageRecord<'p>> {
-    let pretends = encryption::pretends(gateway, stream);
-    let of_batches = page.records.iter().flat_map(|batch| {
+    all_records(page, encryption::pretends(gateway, stream)).take(count_max).collect()
+}
+
+fn all_records(page: &PageAtRest, pretends_encryption: bool) -> impl Iterator<Item = PageRecord<'_>> {
+    page.records.iter().flat_map(move |batch| {
         (0..).zip(batch.batch.refs()).skip(batch.skip_records).map(move |(place, record)| PageRecord {
             sequence_number: batch.first.later_in_batch(place),
             arrived: batch.arrived,
             data: record.data,
             partition_key: Some(record.partition_key).filter(|key| *key != NO_PARTITION_KEY),
-            is_encrypted: pretends || batch.is_encrypted,
+            is_encrypted: pretends_encryption || batch.is_encrypted,
         })
-    });
-    of_batches.take(count_max).collect()
+    })
 }
 
 /// The size of a record for limits, quotas and metrics: its data and its key as it is stored.
@@ -39,8 +41,7 @@ pub(crate) fn counted_bytes(record: &PageRecord<'_>) -> usize {
 
 /// The sum of [`counted_bytes`] for a whole page.
 pub(crate) fn total_bytes(page: &PageAtRest) -> usize {
-    let records = page.records.iter().flat_map(|read| read.batch.refs().skip(read.skip_records));
-    records.map(|record| record.data.len() + record.partition_key.len()).sum()
+    all_records(page, false).map(|record| counted_bytes(&record)).sum()
 }
 
 /// The body of an answer, to which records are added.
