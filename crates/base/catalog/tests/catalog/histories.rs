@@ -6,8 +6,9 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::strategy::ValueTree;
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, Changes, Command, NewStream, NodeChange, ReplicaSpec, RetentionChange, Rules,
-    ShardFilter, Step, Stream, StreamStatus, create, desired_changes, desired_replicas, placement, reshard, scale,
+    Applied, AssignedGroupChange, Catalog, CatalogOperation, Changes, Command, NewStream, NodeChange, ReplicaSpec,
+    RetentionChange, Rules, ShardFilter, Step, Stream, StreamStatus, create, desired_changes, desired_replicas,
+    placement, reshard, scale,
 };
 use thalweg_types::{GroupId, HashKey, NodeId, Partitions, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -71,6 +72,9 @@ enum Event {
     Move(Index),
     Settle(Index),
     Replay(Index),
+    RegisterGroup(&'static str),
+    /// Removes registered Kafka groups. The replay of such a command names registrations that may have been renewed.
+    RemoveGroups(Vec<Index>),
     /// A request about settings, consumers, keys or the account.
     Wish(wishes::Wish),
     /// The same for one incarnation of a stream, which may have been created again in the meantime.
@@ -118,11 +122,13 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// An event of a history in which streams also become topics, and receive partitions.
+/// An event of a history in which streams also become topics and receive partitions, and Kafka groups are registered.
 fn event_with_topics() -> impl Strategy<Value = Event> {
     prop_oneof![
         50 => event(),
         1 => (0u8..2, 0u32..12).prop_map(|(stream, count)| Event::Partitions { stream, count }),
+        2 => prop::sample::select(vec!["g", "h", "a \"quoted\" näme", ""]).prop_map(Event::RegisterGroup),
+        1 => prop::collection::vec(any::<Index>(), 0..3).prop_map(Event::RemoveGroups),
     ]
 }
 
@@ -242,6 +248,14 @@ fn command(event: &Event, catalog: &Catalog, past: &[Command], now: UnixMillis) 
         }
         Event::Settle(index) => pick(index, &unsettled(catalog)),
         Event::Replay(index) => pick(index, past),
+        Event::RegisterGroup(group) => {
+            ask(CatalogOperation::ChangeAssignedGroups(AssignedGroupChange::Register((*group).to_owned())))
+        }
+        Event::RemoveGroups(indexes) => {
+            let registered = Vec::from_iter(catalog.assigned_groups().map(|(group, at)| (group.clone(), at)));
+            let groups = indexes.iter().filter_map(|index| pick(index, &registered)).collect();
+            ask(CatalogOperation::ChangeAssignedGroups(AssignedGroupChange::Remove(groups)))
+        }
         Event::Wish(wish) => ask(wish.operation()),
         Event::WishOfIncarnation { id, wish } => {
             let (stream, operation) = (wish.stream()?, Box::new(wish.operation()));
@@ -330,7 +344,7 @@ fn hosts_are_told(catalog: &Catalog) {
     assert_eq!(told, hosts);
 }
 
-/// Room for nodes that register and drain, which `bytes_added_max` does not count.
+/// Room for nodes that register and drain, and for registered Kafka groups, which `bytes_added_max` does not count.
 const REST_BYTES_MAX: u64 = 4_096;
 
 proptest! {
