@@ -189,6 +189,34 @@ async fn an_old_disk_that_starts_alone_elects_no_leader_without_acknowledged_rec
     check(&cluster, &written).await;
 }
 
+/// The old disk does not know node 4, so node 1 cannot ask it at the start.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_disk_is_noticed_by_a_node_that_joined_after_its_snapshot() {
+    let mut cluster = cluster(3).await;
+    cluster.create_stream(&orders(), SHARDS).await.unwrap();
+    let [one, two, three, four] = [1, 2, 3, 4].map(NodeId);
+    let snapshot = cluster.node(one).scratch_path("snapshot");
+    cluster.node(one).stop().await.unwrap();
+    cluster.node(one).copy_data_to(&snapshot).unwrap();
+    cluster.node(one).restart().await.unwrap();
+    cluster.add_node(four).unwrap();
+    cluster.wait_ready().await.unwrap();
+    let written = write(&cluster.client(), 200).await;
+
+    for node in [one, two, three] {
+        cluster.node(node).kill().unwrap();
+    }
+    cluster.node(one).restore_data_from(&snapshot).unwrap();
+    cluster.node(one).start().unwrap();
+    let warned = async || cluster.node(one).log().contains("older than what the node has acknowledged").then_some(());
+    eventually("node 1 learns from node 4 that its disk is old", PATIENCE, warned).await.unwrap();
+    for node in [two, three] {
+        cluster.node(node).start().unwrap();
+    }
+    cluster.wait_ready().await.unwrap();
+    check(&cluster, &written).await;
+}
+
 /// Its seeds still name the old address, as those of all nodes do.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_new_address_is_accepted_once_its_old_one_has_been_silent_for_long() {

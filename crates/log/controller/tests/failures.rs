@@ -105,6 +105,28 @@ async fn a_dead_voter_of_the_controller_is_replaced_and_its_successor_counts() {
     cluster.streams(4).create_stream(CreateStreamRequest { replication: 1, ..create(1) }).await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_forms_a_majority_with_a_node_that_joined_while_it_was_down() {
+    let mut cluster = TestCluster::formed(3).await;
+    cluster.kill(1).await;
+    cluster.add(4, &[1, 2, 3]).await;
+    cluster.start(4).await;
+    cluster.all_joined().await;
+    cluster.cluster(3).drain_node(DrainNodeRequest { node_id: 2, cancel: false }).await.unwrap();
+    for id in [3, 4] {
+        cluster.voting(id, &[1, 3, 4].map(NodeId)).await;
+    }
+    // This is committed after the last change of the voters.
+    cluster.streams(4).create_stream(CreateStreamRequest { replication: 1, ..create(1) }).await.unwrap();
+    for id in [2, 3, 4] {
+        cluster.kill(id).await;
+    }
+    for id in [1, 4] {
+        cluster.start(id).await;
+    }
+    cluster.until(1, "the stream that it has missed", |image| image.catalog.stream(&orders()).is_some()).await;
+}
+
 /// A new voter that is out of contact would delay every further change of the voters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_voter_votes_on_through_restarts_until_its_successor_is_there() {

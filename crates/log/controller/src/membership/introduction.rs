@@ -39,7 +39,7 @@ use super::place::{self, Place};
 use super::{Refused, recovery};
 use crate::agent::find::all_addresses;
 use crate::dialer::Dialer;
-use crate::identity::{Identity, Keeper, KnownPeer, SaveError};
+use crate::identity::{Identity, Keeper, SaveError};
 use crate::node::Node;
 use crate::services::forward::Forwarder;
 use crate::services::wait;
@@ -132,10 +132,9 @@ async fn ask_all(node: &Node, cluster_id: &str) -> Answers {
     // The own address of an earlier start is among them: in a copy it leads to the original.
     let addresses = all_addresses(node);
     let identity = node.keeper.get();
-    let known: Vec<KnownRun> = identity.peers.iter().map(known_run).collect();
-    let known = &known;
+    let request = &request(node, cluster_id, identity.peers.iter().cloned().map(PeerRecord::from).collect());
     let asked = addresses.iter().map(|address| async move {
-        Some((address, timeout(ANSWER_TIMEOUT, ask(node, address, cluster_id, known)).await.ok()??))
+        Some((address, timeout(ANSWER_TIMEOUT, ask(node, address, request)).await.ok()??))
     });
     let mut asked: FuturesUnordered<_> = asked.collect();
     let mut answers = Answers::default();
@@ -182,24 +181,35 @@ fn copy_of(node: &Node, identity: &Identity, address: &str, answer: &IntroduceRe
     }
 }
 
-fn known_run(known: &KnownPeer) -> KnownRun {
-    let KnownPeer { node, starts, token, durable_block } = *known;
-    KnownRun { node_id: node.0, starts, token, durable_block }
-}
-
-/// `None` if there is no node of this cluster at `address`, or one of a version that does not answer this.
-async fn ask(node: &Node, address: &str, cluster_id: &str, known: &[KnownRun]) -> Option<IntroduceResponse> {
+/// This node's name, with what it remembers of the others.
+pub(super) fn request(node: &Node, cluster_id: &str, known: Vec<PeerRecord>) -> IntroduceRequest {
+    let known_run = |PeerRecord { node, run, durable_block }| KnownRun {
+        node_id: node.0,
+        starts: run.starts,
+        token: run.nonce,
+        durable_block,
+    };
     let run = node.groups.run();
-    let request = IntroduceRequest {
+    IntroduceRequest {
         cluster_id: cluster_id.to_owned(),
         node_id: node.id().0,
         incarnation: node.keeper.get().incarnation.0,
         starts: run.starts,
         token: run.nonce,
-        known: known.to_vec(),
-    };
-    let answer = node.dialer.peer(address).ok()?.introduce(request).await.ok()?.into_inner();
-    (answer.cluster_id == cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
+        known: known.into_iter().map(known_run).collect(),
+    }
+}
+
+/// What a caller remembers of `node`.
+pub(super) fn remembered_by(caller: &IntroduceRequest, node: NodeId) -> Option<PeerRecord> {
+    let known = caller.known.iter().find(|known| known.node_id == node.0)?;
+    Some(PeerRecord { node, run: Run { starts: known.starts, nonce: known.token }, durable_block: known.durable_block })
+}
+
+/// `None` if there is no node of this cluster at `address`, or one of a version that does not answer this.
+async fn ask(node: &Node, address: &str, request: &IntroduceRequest) -> Option<IntroduceResponse> {
+    let answer = node.dialer.peer(address).ok()?.introduce(request.clone()).await.ok()?.into_inner();
+    (answer.cluster_id == request.cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
 }
 
 /// Fences all replicas if another node knows a later state of this node's data.
@@ -337,9 +347,7 @@ pub(crate) async fn answer(
 /// a copy, which remembers the runs of other copies.
 async fn compare_own_past(forwarder: &Forwarder, request: &IntroduceRequest, answer: &mut IntroduceResponse) {
     let node = &forwarder.node;
-    let Some(known) = request.known.iter().find(|known| known.node_id == node.id().0) else { return };
-    let run = Run { starts: known.starts, nonce: known.token };
-    let known = PeerRecord { node: node.id(), run, durable_block: known.durable_block };
+    let Some(known) = remembered_by(request, node.id()) else { return };
     let Some(missing) = past::missing(&node.keeper.get().runs, &known) else { return };
     let address = node.peer_address(NodeId(request.node_id));
     if !answers_at(&node.dialer, address.as_deref(), request.token).await {
@@ -359,7 +367,7 @@ async fn compare_own_past(forwarder: &Forwarder, request: &IntroduceRequest, ans
 }
 
 /// What this node knows of the others, from their pings or from an earlier run.
-fn records(node: &Node) -> Vec<PeerRecord> {
+pub(super) fn records(node: &Node) -> Vec<PeerRecord> {
     let mut records = node.groups.peer_records();
     let heard: BTreeSet<NodeId> = records.iter().map(|record| record.node).collect();
     let saved = node.keeper.get().peers.into_iter().map(PeerRecord::from);
@@ -437,7 +445,7 @@ pub(crate) async fn settle_missing_runs(forwarder: Arc<Forwarder>, mut missing: 
 }
 
 /// Whether the process with this token answers at an address.
-async fn answers_at(dialer: &Dialer, address: Option<&str>, token: u64) -> bool {
+pub(super) async fn answers_at(dialer: &Dialer, address: Option<&str>, token: u64) -> bool {
     let Some(mut peer) = address.and_then(|address| dialer.peer(address).ok()) else { return false };
     let asked = timeout(ANSWER_TIMEOUT, peer.identify(IdentifyRequest {})).await;
     matches!(asked, Ok(Ok(answer)) if answer.get_ref().token == token)
@@ -448,7 +456,7 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 }
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
-async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
+pub(super) async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
     match fence(node, &missing.to_string(), &[known]).await {
         Ok(()) => {
             node.groups.close_all().await;

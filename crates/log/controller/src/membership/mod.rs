@@ -15,13 +15,15 @@
 //! registers a node that knows its cluster. At each later start, [`introduction`] comes first: it compares the [`past`]
 //! and the [`place`] of this node with what the others know. [`relocation`] decides whether a node may take another
 //! address. [`recovery`] lets the survivors continue after most nodes were lost.
-//! [`moves`] counts the moves of the whole cluster, and [`swap`] notices swapped data directories.
+//! [`moves`] counts the moves of the whole cluster, and [`swap`] notices swapped data directories. [`newcomers`] connects a
+//! returning node to those that it has missed.
 
 pub(crate) mod bootstrap;
 pub(crate) mod forming;
 pub(crate) mod introduction;
 pub(crate) mod join;
 pub(crate) mod moves;
+pub(crate) mod newcomers;
 pub(crate) mod past;
 pub(crate) mod place;
 pub(crate) mod recovery;

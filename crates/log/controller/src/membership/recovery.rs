@@ -42,8 +42,9 @@ use crate::identity::{Belonging, Identity, Keeper, Member, PendingRecovery};
 use crate::machine::CatalogMachine;
 use crate::node::Node;
 pub(crate) use contacts::{addresses, own_contact};
+use newest::Newest;
 pub(crate) use newest::newest;
-use newest::{Newest, newest_in_memory};
+pub(super) use newest::newest_in_memory;
 pub(crate) use survey::survey;
 
 /// A node that does not answer within this time is asked again later.
@@ -152,6 +153,7 @@ async fn ask(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
         node_id: node.id().0,
         caller: own_contact(node),
         former_ids: formers.map(|former| former.id.clone()).collect(),
+        introduction: super::newcomers::own_introduction(node, cluster_id),
     };
     let ask_one = async |address: &str| {
         let mut peer = node.dialer.peer(address).ok()?;

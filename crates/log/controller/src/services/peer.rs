@@ -21,7 +21,7 @@ use super::{balancing, events};
 use crate::dialer::MESSAGE_BYTES_MAX;
 use crate::leader::propose::{Unanswered, execute};
 use crate::membership::introduction::Introducing;
-use crate::membership::{bootstrap, introduction, join, recovery};
+use crate::membership::{bootstrap, introduction, join, newcomers, recovery};
 use crate::node::Node;
 
 /// The service of one node on its peer port.
@@ -126,6 +126,10 @@ impl ControllerPeerService for PeerService {
     }
 
     async fn adopt(&self, request: Request<AdoptRequest>) -> Result<Response<AdoptResponse>, Status> {
-        Ok(Response::new(recovery::answer(&self.node, &request.into_inner())))
+        let request = request.into_inner();
+        let answer = recovery::answer(&self.node, &request);
+        // The caller's timeout must not interrupt the fencing of this node.
+        tokio::spawn(newcomers::meet(self.node.clone(), request));
+        Ok(Response::new(answer))
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn newest(node: &Node) -> Newest {
 }
 
 /// The newest of the committed catalogs that this node has received, applied or saved.
-pub(super) fn newest_in_memory(node: &Node) -> Arc<Catalog> {
+pub(crate) fn newest_in_memory(node: &Node) -> Arc<Catalog> {
     let others = [node.replica.applied.borrow().clone(), node.saved_catalog.get()];
     let received = node.image.borrow().catalog.clone();
     others.into_iter().fold(received, |newest, other| if other.revision() > newest.revision() { other } else { newest })
