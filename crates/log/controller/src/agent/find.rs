@@ -14,29 +14,43 @@ use crate::node::Node;
 
 /// A node that does not answer within this time is skipped.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The pause before a node that knows no leader is asked again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Returns the peer address of the controller's leader: from this node's own replica of group 0, or else
 /// from the first node that knows it.
 ///
 /// Only answers from nodes of `cluster_id` count, because the seeds may have become members of another
 /// cluster. An answer that names `avoid` is ignored: the last attempt found no leader at that address.
+///
+/// The former leader may be silent. Until its time is up, the others are asked again, so that it delays no failover.
 pub(crate) async fn leader(node: &Node, cluster_id: &str, avoid: Option<&str>) -> Option<String> {
     let elected = node.replica.elected().and_then(|leader| node.peer_address(leader));
     if let Some(address) = elected.filter(|address| Some(&**address) != avoid) {
         return Some(address);
     }
+    let ask_node = async |address, is_first: bool| {
+        if !is_first {
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        }
+        (is_first, ask(&node.dialer, address).await)
+    };
     let mut answers: FuturesUnordered<_> =
-        candidates(node).into_iter().map(|address| ask(&node.dialer, address)).collect();
-    while let Some(answer) = answers.next().await {
+        candidates(node).into_iter().map(|address| ask_node(address, true)).collect();
+    let mut unanswered = answers.len();
+    while unanswered > 0 {
+        let (is_first, answer) = answers.next().await?;
+        unanswered -= usize::from(is_first);
         let Some((asked, answer)) = answer.filter(|(_, answer)| answer.cluster_id == cluster_id) else { continue };
         if answer.controller_leader_address.is_empty() || node.place() == Place::Apart {
-            update_peer_address(node, asked, &answer);
+            update_peer_address(node, asked.clone(), &answer);
         }
         match &*answer.controller_leader_address {
             "" => {}
             named if Some(named) == avoid => {}
             named => return Some(named.to_owned()),
         }
+        answers.push(ask_node(asked, false));
     }
     None
 }
