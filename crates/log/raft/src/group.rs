@@ -69,13 +69,14 @@ impl Group {
 
     /// How many committed entries are not applied here yet, as far as the leader has reported. `None` if
     /// this replica cannot know: it is fenced, it knows no live leader, that leader's node does not reach
-    /// this one, or it leads without a majority, so that there may be another leader.
+    /// this one or has sent nothing since it was down, or it leads without a majority, so that there may be another leader.
     pub fn entries_behind(&self) -> Option<u64> {
         let replica = &self.0;
         let status = replica.core.status.borrow();
         let leads = (status.leading && replica.majority.is_confirmed(&status.voters)).then_some(0);
-        let leader =
-            status.leader.filter(|leader| replica.core.node.peers.reaches_this_node(*leader) && !status.fenced);
+        let is_heard =
+            |leader: &NodeId| replica.core.node.peers.reaches_this_node(*leader) && !replica.leader.was_down();
+        let leader = status.leader.filter(|leader| is_heard(leader) && !status.fenced);
         leads.or_else(|| leader.and_then(|_| replica.follower.entries_behind(status.term)))
     }
 

@@ -62,9 +62,14 @@ impl LeaderContact {
         // Election timeout and leader lease, as openraft counts them.
         let silence_max = ELECTION_TIMEOUT * 5 / 2;
         let last_message = self.last_message.lock().1;
-        let was_down = self.down_at.lock().is_some_and(|down_at| down_at >= last_message);
-        let is_in_contact = || !was_down && (!self.activity.is_awake() || last_message.elapsed() < silence_max);
+        let is_in_contact = || !self.was_down() && (!self.activity.is_awake() || last_message.elapsed() < silence_max);
         leader.is_some_and(|leader| leader == self.core.node.id || (self.core.is_up(leader) && is_in_contact()))
+    }
+
+    /// Whether the leader's node has been down since the last message. If it is up again, it may not have the group open.
+    pub(super) fn was_down(&self) -> bool {
+        let last_message = self.last_message.lock().1;
+        self.down_at.lock().is_some_and(|down_at| down_at >= last_message)
     }
 
     /// Whether the leader of `term` has sent something after `since`.

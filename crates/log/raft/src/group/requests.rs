@@ -96,7 +96,8 @@ impl GroupReplica {
         let status = self.core.status.borrow().clone();
         let applied = *self.applier.applied().borrow();
         let at_rest = status.leader == Some(leader) && status.term == term && applied == last && !status.fenced;
-        if at_rest {
+        // Only a heartbeat shows that a leader whose node was down still leads.
+        if at_rest && !self.leader.was_down() {
             self.activity.sleep();
             Reply::Yes
         } else {

@@ -9,8 +9,9 @@ use openraft::entry::RaftEntry;
 
 use super::*;
 use crate::adapter::codec::{Entry, log_id, term_of};
+use crate::election::failover;
 use crate::testing::{DELAY, OTHERS, connect, follow_until, leader};
-use crate::{Group, Payload, Timing};
+use crate::{Group, Payload, RaftGroups, Timing};
 
 async fn put(group: &Group) -> crate::Proposal {
     group.propose(Payload { head: Bytes::new(), body: Bytes::from_static(b"x") }).await.unwrap()
@@ -67,10 +68,9 @@ async fn a_leader_that_lost_its_majority_claims_no_newest_entry_until_a_majority
     assert_eq!(group.entries_behind(), Some(0));
 }
 
-/// The follower's own connection to the leader may still work.
-#[tokio::test(start_paused = true)]
-async fn a_follower_that_its_leader_does_not_reach_claims_no_newest_entry() {
-    let (_groups, group, _) = leader().await;
+/// A replica that has applied everything that its leader, the first of the others, has reported.
+async fn follower() -> (RaftGroups, Group) {
+    let (groups, group, _) = leader().await;
     let before = group.replica().core.raft().metrics().borrow_watched().last_applied.unwrap();
     let next = log_id(term_of(&before) + 1, before.index + 1);
     let append = AppendEntriesRequest {
@@ -85,8 +85,24 @@ async fn a_follower_that_its_leader_does_not_reach_claims_no_newest_entry() {
     group.status().wait_for(|status| status.leader == Some(OTHERS[0])).await.unwrap();
     group.replica().core.node.peers.note_ping(OTHERS[0]);
     assert_eq!(group.entries_behind(), Some(0));
+    (groups, group)
+}
+
+/// The follower's own connection to the leader may still work.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_its_leader_does_not_reach_claims_no_newest_entry() {
+    let (_groups, group) = follower().await;
     tokio::time::sleep(2 * Timing::default().ping_timeout + Duration::from_millis(1)).await;
     assert_eq!(group.entries_behind(), None, "there may be more entries");
+}
+
+/// A node that has restarted sends pings before it has opened its replicas.
+#[tokio::test(start_paused = true)]
+async fn a_follower_claims_no_newest_entry_if_only_the_node_of_its_leader_is_back() {
+    let (_groups, group) = follower().await;
+    failover::on_peer_down(&group, OTHERS[0]);
+    group.replica().core.node.peers.note_ping(OTHERS[0]);
+    assert_eq!(group.entries_behind(), None, "the leader may have committed more than it has reported");
 }
 
 #[test]
