@@ -146,6 +146,8 @@ pub struct Tail {
     position: Position,
     stream: Option<StreamId>,
     route: Route,
+    /// The shard's newest term that was known when the last attempt began.
+    attempt_term: Option<u64>,
     backlog: Backlog,
     /// Most bytes of a page while the tail is paging, and the caller's limit on that.
     home_page_bytes: u32,
@@ -204,6 +206,7 @@ impl Tail {
         let mut tail = Tail {
             backoff: Backoff::seeded(client.random().seed()),
             route: Route::default(),
+            attempt_term: None,
             backlog: Backlog::default(),
             home_page_bytes: options.max_bytes,
             paging_bytes_max: u32::MAX,
@@ -268,6 +271,7 @@ impl Tail {
                 TailStage::Opening(attempt) => match attempt.await {
                     Ok(following) => {
                         self.stream = Some(following.stream());
+                        self.attempt_term = Some(following.known_term);
                         self.stage = TailStage::OpenTail(Box::new(following));
                         continue;
                     }
@@ -305,6 +309,7 @@ impl Tail {
     }
 
     fn opening(&mut self, pause: Duration) -> TailStage {
+        self.attempt_term = self.routing.image().map(|image| image.leader_term(self.shard));
         let attempt = TailAttempt {
             client: self.client.clone(),
             routing: self.routing.clone(),
@@ -436,7 +441,7 @@ impl Tail {
                 match retry_decision(&error, Idempotency::Idempotent) {
                     RetryDecision::GiveUp if !may_be_outdated(error.reason) => return Err(definite(shard, error)),
                     RetryDecision::TryAt(_) => self.route.follow(leader_hint(&error)),
-                    _ => self.route.pass_over(&address),
+                    _ => self.route.pass_over(&address, self.attempt_term),
                 }
             }
             TailFailure::Succeeded(leader) => {
@@ -447,7 +452,7 @@ impl Tail {
             TailFailure::Damaged { address, what } => {
                 tracing::warn!(%shard, address, what, "damaged page");
                 self.damaged += 1;
-                self.route.pass_over(&address);
+                self.route.pass_over(&address, self.attempt_term);
                 if self.damaged >= DAMAGED_MAX {
                     return Err(TailError::Damaged { shard, what });
                 }

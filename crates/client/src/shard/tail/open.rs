@@ -72,7 +72,7 @@ pub(super) struct OpenTail {
     routing: Routing,
     shard: ShardId,
     /// The term of the newest election that was known when the stream was opened.
-    known_term: u64,
+    pub(super) known_term: u64,
     /// Whether the last page may lack records. A healthy node may send one such page when a tail starts; the second
     /// in a row counts as a failure.
     in_doubt: bool,
