@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_checker::progress::RECOVERY_MS;
 use thalweg_raft::GroupStatus;
+use thalweg_storage::StorageError;
 use thalweg_types::{GroupId, NodeId};
 
 use super::Director;
@@ -17,6 +18,8 @@ use crate::workload::stream;
 pub(super) struct Watch {
     /// The highest term of each group that has had a leader.
     terms: BTreeMap<GroupId, u64>,
+    /// The last leader of each group.
+    leaders: BTreeMap<GroupId, u64>,
     /// The probes that were reported as late, with the number of the event.
     late: BTreeSet<(u32, Probe)>,
 }
@@ -32,7 +35,7 @@ impl Director {
         if !self.world.plan.features.checks_progress {
             return;
         }
-        let elections = self.new_terms();
+        let elections = self.needless_elections();
         let Some(&(ends_ms, fault)) = self.running.iter().find(|(_, event)| event.aim == Aim::Leader) else { return };
         let is_alone = self.running.len() == 1;
         let now = self.now();
@@ -76,20 +79,29 @@ impl Director {
             && shard.is_none_or(|shard| has_majority(&shard.replicas))
     }
 
-    /// The groups whose term has risen since the last call.
-    fn new_terms(&mut self) -> Vec<GroupId> {
-        let mut risen = Vec::new();
-        for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine)) {
-            if status.leading {
-                self.progress.terms.entry(group).or_insert(status.term);
-            }
-            if let Some(term) = self.progress.terms.get_mut(&group).filter(|term| status.term > **term) {
-                *term = status.term;
-                risen.push(group);
+    /// The groups whose term has risen since the last call, although their leader could still store entries.
+    fn needless_elections(&mut self) -> Vec<GroupId> {
+        let Watch { terms, leaders, .. } = &mut self.progress;
+        let mut needless = Vec::new();
+        for machine in &self.world.machines {
+            for (group, status) in statuses(machine) {
+                if let Some(term) = terms.get_mut(&group).filter(|term| status.term > **term) {
+                    *term = status.term;
+                    needless.extend((!is_out_of_room(self.world.machine(leaders[&group]), group)).then_some(group));
+                }
+                if status.leading && *terms.entry(group).or_insert(status.term) == status.term {
+                    leaders.insert(group, machine.id.0);
+                }
             }
         }
-        risen
+        needless
     }
+}
+
+/// Whether a node can store no entry of any kind. Of equally full disks, the one whose log segment ends first does so.
+fn is_out_of_room(machine: &Machine, group: GroupId) -> bool {
+    let log = machine.view().and_then(|view| view.log.known_group(group));
+    log.is_some_and(|log| matches!(log.admits(&[]), Err(StorageError::Full { .. })))
 }
 
 fn statuses(machine: &Machine) -> Vec<(GroupId, GroupStatus)> {
