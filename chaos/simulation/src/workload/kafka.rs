@@ -111,6 +111,10 @@ pub async fn run(world: Arc<World>) {
         for _ in 0..MEMBERS {
             actors.spawn(members::take_part(actor(), owners.clone()));
         }
+        // After a recent seek, a new coordinator adopts no member. The other seeds cover adoptions.
+        if world.plan.seed.is_multiple_of(2) {
+            actors.spawn(members::seek(actor()));
+        }
     }
     let _ = world.phase.subscribe().wait_for(|phase| *phase != Phase::Load).await.is_ok();
     if timeout(ENDS_WITHIN, actors.join_all()).await.is_err() {

@@ -1,4 +1,5 @@
-//! Members of one group in the consumer protocol (KIP-848). They join, leave and lose their coordinator.
+//! Members of one group in the consumer protocol (KIP-848). They join, leave and lose their coordinator, and an
+//! operator may move their group.
 //!
 //! Holds: no two members read a partition at once. A member stops reading when it has had no answer for [`LEASE`].
 
@@ -8,15 +9,20 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::Rng;
-use tokio::time::Instant;
+use thalweg_client::GroupStart;
+use tokio::time::{Instant, timeout};
 
 use super::wire::{Connection, Failure, Heartbeat, Partition};
-use super::{Actor, TOPIC};
+use super::{Actor, TOPIC, name};
+use crate::workload::client;
 
 const GROUP: &str = "members";
 /// Shorter than the coordinator's session timeout, by more than a replaced coordinator keeps answering.
 const LEASE: Duration = Duration::from_secs(20);
 const LEAVING: i32 = -1;
+/// How many pauses the operator makes before each seek.
+const PAUSES_BEFORE_SEEK: std::ops::Range<u32> = 10..100;
+const SEEK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The partitions that each member reads, and until when.
 pub(super) type Owners = Arc<Mutex<BTreeMap<u32, (BTreeSet<i32>, Instant)>>>;
@@ -37,6 +43,25 @@ pub(super) async fn take_part(mut actor: Actor, owners: Owners) {
         }
         let member = format!("{}.{life}", actor.number);
         live(&mut actor, &member, &owners).await;
+    }
+}
+
+/// Moves the group now and then until the load ends. The members keep their partitions until they learn of a seek.
+pub(super) async fn seek(mut actor: Actor) {
+    let world = actor.shared.world.clone();
+    let groups = client(&world, actor.number.into()).groups();
+    let topic = name(TOPIC);
+    loop {
+        for _ in 0..actor.random.random_range(PAUSES_BEFORE_SEEK) {
+            actor.pause().await;
+            if !actor.is_loading() {
+                return;
+            }
+        }
+        if let Ok(Ok(_)) = timeout(SEEK_TIMEOUT, groups.seek(&topic, GROUP, GroupStart::TrimHorizon)).await {
+            world.trace(format_args!("kafka {}: has moved the group", actor.number));
+            world.cover("kafka group is moved");
+        }
     }
 }
 
