@@ -100,11 +100,21 @@ def await_delivery(disaster: Disaster, expected: set[str]) -> None:
     wait_until(f"{len(expected)} records are delivered", lambda: expected <= delivered())
 
 
+def await_active(disaster: Disaster, stream: str) -> None:
+    def is_active() -> bool:
+        [described] = disaster.nodes.insist("stream", "describe", stream)
+        return bool(described["status"] == "active")
+
+    wait_until(f"the stream {stream} is active", is_active)
+
+
 def assert_all_streams_work(disaster: Disaster) -> set[str]:
     """Writes to each stream before and after a split, and returns the data of all readable records."""
     fresh: list[Written] = []
     for stream in existing_streams(disaster):
         fresh += disaster.write(stream)
+        # A scaling that the disaster interrupted resumes, and may close any shard that is listed as open until then.
+        await_active(disaster, stream)
         if len(disaster.open_shards(stream)) < 4:
             widths = [int(it["ending_hash_key"]) - int(it["starting_hash_key"]) for it in disaster.open_shards(stream)]
             disaster.split(stream, widths.index(max(widths)))
