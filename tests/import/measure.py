@@ -35,16 +35,21 @@ def fill(source: Site, stream: str, shards: int, mib_per_shard: int) -> None:
     source.run(f"stream change {stream} --limits kinesis")
 
 
-def measured_copy(shell: Shell, stream: str, options: str = "") -> Copy:
-    """The whole command, with its start. The memory is the peak of its anonymous pages, sampled every 20 ms."""
-    began, peak = time.monotonic(), 0
-    process = shell.start(f"thalweg import copy {stream} --no-follow {options}", stream)
+def measured_copy(shell: Shell, stream: str, options: str = "", **variables: str) -> Copy:
+    """The whole command, with its start. The memory is the peak of its anonymous pages."""
+    began = time.monotonic()
+    peaks = {"RssAnon": 0, "RssFile": 0, "VmHWM": 0}
+    process = shell.start(f"thalweg import copy {stream} --no-follow {options}", stream, **variables)
     while process.poll() is None:
-        status = Path(f"/proc/{process.pid}/status").read_text().splitlines()
-        peak = max([peak, *(int(line.split()[1]) * 1024 for line in status if line.startswith("RssAnon"))])
+        for line in Path(f"/proc/{process.pid}/status").read_text().splitlines():
+            name, _, value = line.partition(":")
+            if name in peaks:
+                peaks[name] = max(peaks[name], int(value.split()[0]) * 1024)
         time.sleep(0.02)
     assert process.returncode == 0, shell.read(stream)
-    return Copy(time.monotonic() - began, peak)
+    # Both are lower bounds. The samples miss short peaks, which the kernel's high-water mark records. That mark
+    # includes the pages of the executable, and some of those may have been loaded only after the peak.
+    return Copy(time.monotonic() - began, max(peaks["RssAnon"], peaks["VmHWM"] - peaks["RssFile"]))
 
 
 def main(cases: list[str]) -> None:

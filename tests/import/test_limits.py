@@ -23,9 +23,11 @@ def test_a_consumer_of_the_source_is_not_throttled_while_a_backlog_is_copied(she
 
 def test_memory_stays_flat_at_ten_times_the_shards_and_bytes(shell, source, stream):
     # Four shards do not always keep several pages in flight, which would make the smaller peak too low.
+    # By default, jemalloc keeps freed memory for ten seconds. That is more than the copy uses, and varies between runs.
+    allocator = {"_RJEM_MALLOC_CONF": "dirty_decay_ms:0"}
     peaks = []
     for shards in (4, 40):
         fill(source, f"{stream}-{shards}", shards, mib_per_shard=3)
-        peaks.append(measured_copy(shell, f"{stream}-{shards}", "--parallel 1").peak_bytes)
+        peaks.append(measured_copy(shell, f"{stream}-{shards}", "--parallel 1", **allocator).peak_bytes)
         source.run(f"stream delete {stream}-{shards} --yes")
     assert peaks[1] < 1.25 * peaks[0]
