@@ -110,20 +110,20 @@ fn assert_nothing_refused(applications: &[KclWorkers]) {
     }
 }
 
-/// Returns the name of the new worker, which is the same in all applications.
-async fn join(applications: &mut [KclWorkers]) -> String {
-    let mut worker = String::new();
+/// Starts a worker in each application. Returns their names, in the order of the applications.
+async fn join(applications: &mut [KclWorkers]) -> Vec<String> {
+    let mut workers = Vec::new();
     for (application, (_, version, options)) in applications.iter_mut().zip(APPLICATIONS) {
-        worker = application.start(version, options).unwrap();
+        workers.push(application.start(version, options).unwrap());
     }
-    for application in applications {
-        application.wait_working(&worker).await.unwrap();
+    for (application, worker) in applications.iter_mut().zip(&workers) {
+        application.wait_working(worker).await.unwrap();
     }
-    worker
+    workers
 }
 
-async fn end(applications: &mut [KclWorkers], worker: &str, how: Step) {
-    for application in applications {
+async fn end(applications: &mut [KclWorkers], workers: &[String], how: Step) {
+    for (application, worker) in applications.iter_mut().zip(workers) {
         match how {
             Step::Kill => application.kill(worker).await.unwrap(),
             _ => application.stop(worker).await.unwrap(),
