@@ -320,7 +320,8 @@ spec:
             summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} is {{
               $value | humanizeDuration }} behind
           expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes",group!~"(deliver|trigger|queue):.*"})
-            > 600 unless on (stream, group) label_replace( thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="group",state="active"},
+            > 600 unless on (stream, group) label_replace( thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="group",state=~"active|paused"}
+            unless ignoring (state) thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="group",state="late"},
             "group", "$1", "reader", "(.*)")
           for: 15m
           labels:
@@ -3463,14 +3464,16 @@ spec:
         imagePullPolicy: Never
         lifecycle:
           preStop:
-            sleep:
-              seconds: 3
+            httpGet:
+              path: /prestop
+              port: admin
         livenessProbe:
           failureThreshold: 6
           httpGet:
             path: /livez
             port: admin
           periodSeconds: 10
+          terminationGracePeriodSeconds: 120
           timeoutSeconds: 5
         name: thalweg
         ports:
@@ -3511,6 +3514,7 @@ spec:
             path: /livez
             port: admin
           periodSeconds: 2
+          terminationGracePeriodSeconds: 120
         volumeMounts:
         - mountPath: /data
           name: data
@@ -3551,7 +3555,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: streams
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: 3720
       tolerations:
       - effect: NoSchedule
         key: dedicated

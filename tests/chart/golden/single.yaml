@@ -106,7 +106,7 @@ spec:
       # The variables of services called thalweg-... would look like settings of a node.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: 3690
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -159,11 +159,11 @@ spec:
             - {name: peer, containerPort: 4568, protocol: TCP}
             - {name: admin, containerPort: 4569, protocol: TCP}
           # Liveness asks only whether the process answers; readiness only about this node.
-          startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, failureThreshold: 300}
-          livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, failureThreshold: 300, terminationGracePeriodSeconds: 90}
+          livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 90}
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
-          # Kubernetes takes a pod out of its services while it ends it. Until that has happened, the node goes on as before.
-          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          # The node answers once Kubernetes has taken the pod out of its services, and no quorum depends on the node.
+          lifecycle: {preStop: {httpGet: {path: /prestop, port: admin}}}
           resources:
             limits:
               memory: 2Gi

@@ -140,6 +140,8 @@ def test_go_programs_find_the_module_by_both_names(published: Path, tmp_path: Pa
 
 def test_packages_have_their_names(published: Path, tmp_path: Path) -> None:
     """Those for npm, Maven and pip."""
+    # Packing compiles the library.
+    run(published / "clients/typescript", "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
     assert "river-thalweg-" in run(published / "clients/typescript", "npm", "pack", "--pack-destination", tmp_path)
     run(published / "clients/java", "mvn", "-q", "-B", f"-Dmaven.repo.local={CACHE}/maven", "validate")
     run(tmp_path, sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", tmp_path, published / "clients/python")
