@@ -31,14 +31,13 @@ impl Stream {
     /// The shards in a listing, by rising id. `now` determines the trim horizon.
     pub fn list_shards(&self, filter: ShardFilter, now: UnixMillis) -> Vec<&Shard> {
         let horizon = self.trim_horizon(now);
-        let open_since = |shard: &Shard, time| shard.closed_at().is_none_or(|closed| closed >= time);
         let wanted = |shard: &&Shard| match filter {
             ShardFilter::AtLatest => shard.is_open(),
             ShardFilter::AtTrimHorizon => shard.was_open_at(horizon),
             ShardFilter::AtTimestamp(time) => shard.was_open_at(time.max(horizon)),
-            ShardFilter::FromTrimHorizon => open_since(shard, horizon),
-            ShardFilter::FromTimestamp(time) => open_since(shard, time.max(horizon)),
-            ShardFilter::AfterShardId(id) => shard.id > id && open_since(shard, horizon),
+            ShardFilter::FromTrimHorizon => shard.may_have_records_since(horizon),
+            ShardFilter::FromTimestamp(time) => shard.closed_at().is_none_or(|closed| closed >= time.max(horizon)),
+            ShardFilter::AfterShardId(id) => shard.id > id && shard.may_have_records_since(horizon),
         };
         self.visible_shards().filter(wanted).collect()
     }
