@@ -25,6 +25,7 @@ use crate::replica::machine::ShardMachine;
 /// A pause also ends when a peer comes up or goes down, because the missing node may be back.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(15));
 const NEED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(host: Arc<Host>) {
     let mut desired = host.desired.subscribe();
@@ -134,6 +135,7 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
         let _ = limit.clone().wait_for(|limit| group < *limit).await.is_ok();
     }
     if let Action::Remove(_) = action {
+        wait_for_step_down(&host, group).await;
         wait_while_needed(&host, group).await;
     }
     let slot = slots.acquire_owned().await;
@@ -192,6 +194,15 @@ async fn stop(host: &Host, group: GroupId) {
     let replica = host.running.read().by_group.get(&group).cloned();
     replica.iter().for_each(|replica| host.unregister(replica));
     host.groups.close(group).await;
+}
+
+/// A leader that has removed itself hands over a moment later. If it were closed before that, the voters would wait ten
+/// seconds for it, because its node is still up.
+async fn wait_for_step_down(host: &Host, group: GroupId) {
+    let Some(mut status) = host.groups.get(group).map(|group| group.status()) else { return };
+    let me = host.groups.node_id();
+    let has_stepped_down = status.wait_for(|status| !status.leading || status.voters.contains(&me));
+    let _ = tokio::time::timeout(STEP_DOWN_TIMEOUT, has_stepped_down).await.is_ok();
 }
 
 /// Keeps a released replica, closed, until its shard does not need it or lists it again.

@@ -107,6 +107,22 @@ async fn a_replica_moves_to_another_node_with_everything_it_held() {
     assert_eq!(payloads(&arrived.read(ReadPosition::at(0), 1 << 20, PATIENCE).await.unwrap()), ["a"]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_released_as_soon_as_it_has_removed_itself_still_hands_over() {
+    // Without a handover, the followers wait for ten seconds.
+    const HANDED_OVER_WITHIN: Duration = Duration::from_secs(8);
+    let cluster = Cluster::start(3).await;
+    let shard = ReplicaSpec { preferred_leader: Some(NodeId(1)), ..spec(1, &[1, 2, 3]) };
+    cluster.apply(std::slice::from_ref(&shard));
+    cluster.observed(1, 1, |seen| seen.ready).await;
+    let wanted = BTreeSet::from([2, 3].map(NodeId));
+    let replicas = Vec::from_iter(wanted.clone());
+    cluster.apply(&[ReplicaSpec { replicas, preferred_leader: None, bootstrap: false, ..shard }]);
+    cluster.observed(1, 1, |seen| seen.voters == wanted).await;
+    cluster.node(1).host.apply_specs(Vec::new());
+    tokio::time::timeout(HANDED_OVER_WITHIN, cluster.leader_among(&[2, 3], 1)).await.expect("a voter takes over");
+}
+
 /// The replica that a placement left out may be deleted already, because the catalog trusted the first
 /// leader's report.
 #[tokio::test(flavor = "multi_thread")]
