@@ -278,7 +278,12 @@ impl RecordApi {
         let subscriber = subscriber(request.subscriber)?;
         let tail = async {
             // Resolve the position first: an invalid one must not cost another tail its place.
-            let tail = replica.tail(replica.resolve(start).await?, max_bytes).in_form(form).within(memory);
+            let from = replica.resolve(start).await?;
+            if request.requires_current {
+                // The reader may know of more commits than this follower, which gets them in line with the entries.
+                replica.wait_for_deferred(from.index.saturating_sub(1)).await?;
+            }
+            let tail = replica.tail(from, max_bytes).in_form(form).within(memory);
             let tail = tail.requiring_current(request.requires_current).omitting_records(request.omits_records);
             match subscriber {
                 Some(name) => Ok(tail.named(replica.subscribe(name, request.subscription_id).await?)),

@@ -102,6 +102,15 @@ async fn a_subscriber_holds_its_name_at_the_leader_and_reads_from_a_follower_unt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_refuses_a_nearby_reader_that_has_read_further_than_it_has_applied() {
+    let cluster = cluster_of(3, options()).await;
+    append(&*cluster.leader(1).await, &["a"]).await;
+    let position = Some(Position { at: Some(At::AtIndex(1_000)) });
+    let refused = tail(&cluster, 2, TailRequest { requires_current: true, position, ..named("", 0) }).await;
+    assert_eq!(refused.unwrap_err().reason, Reason::Unavailable);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_tail_of_a_name_is_refused_while_the_first_is_young() {
     let cluster = cluster_of(1, holding(LONG_HOLD)).await;
     let mut first = tail(&cluster, 1, named("reader", 1)).await.unwrap();
