@@ -163,7 +163,7 @@ impl Site {
             let mut commits = Vec::new();
             for shard in self.shards_of(partition).await {
                 let group = Some(v1::GroupRef { group: GROUP.to_owned(), generation });
-                let request = v1::ListCommitsRequest { shard: Some(shard), group };
+                let request = v1::ListCommitsRequest { shard: Some(shard), group, coordinator: None };
                 commits.extend(self.client.partitions(&orders(), PATIENCE).commits(request).await.unwrap());
             }
             let newest = commits.into_iter().rfind(|commit| commit.partition == u32::from(partition)).unwrap();

@@ -35,7 +35,8 @@ pub async fn find_commits(
         for shard in shards {
             if let Entry::Vacant(unknown) = stored.entry(shard.id) {
                 let group = Some(GroupRef { group: group.name.clone(), generation: group.generation_in(shard.id) });
-                let request = ListCommitsRequest { shard: Some(to_shard_ref(stream.id, shard.id)), group };
+                let request =
+                    ListCommitsRequest { shard: Some(to_shard_ref(stream.id, shard.id)), group, coordinator: None };
                 let listed = calls.commits(request).await?;
                 unknown.insert(BTreeMap::from_iter(listed.into_iter().map(|commit| (commit.partition, commit))));
             }

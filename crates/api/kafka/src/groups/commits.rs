@@ -255,8 +255,13 @@ impl<'s> Commits<'s> {
     /// Asks those of the shards that were not asked yet.
     async fn learn(&mut self, shards: BTreeSet<ShardId>) {
         let (stream, calls) = (self.topic.stream.id, &self.session.shard_calls(&self.topic.stream));
+        let coordinator = Some(self.session.front.parts.id.0);
         let asks = Vec::from_iter(shards.into_iter().filter(|shard| !self.known.contains_key(shard)).map(|shard| {
-            let request = ListCommitsRequest { shard: Some(to_shard_ref(stream, shard)), group: self.group_ref(shard) };
+            let request = ListCommitsRequest {
+                shard: Some(to_shard_ref(stream, shard)),
+                group: self.group_ref(shard),
+                coordinator,
+            };
             async move {
                 let commits = calls.commits(request).await.map_err(Failure::from);
                 (shard, commits.map(|commits| commits.into_iter().map(|it| (it.partition, it)).collect()))

@@ -59,6 +59,7 @@ impl Backups {
             let request = v1::ListCommitsRequest {
                 shard: Some(to_shard_ref(id, shard)),
                 group: Some(v1::GroupRef { group: group.name.clone(), generation: group.generation_in(shard) }),
+                coordinator: None,
             };
             let commits = partitions.commits(request).await?;
             all.extend((!commits.is_empty()).then(|| GroupCommits::of(&group.name, commits)));

@@ -53,6 +53,18 @@ impl PartitionApi {
     fn answer<T>(&self, replica: &Replica, answer: Result<T, ReadError>) -> Result<Response<T>, Status> {
         Ok(Response::new(answer.map_err(|error| self.0.read_error(replica, error))?))
     }
+
+    /// Refuses a coordinator that has been replaced. It would overwrite the commits of its successor, or look for them in
+    /// shards that have been closed since. Returns false if the sender cannot be verified.
+    fn check_coordinator(&self, sender: Option<u64>) -> Result<bool, WireError> {
+        match (sender, self.0.directory.coordinator()) {
+            (Some(sender), Some(known)) if sender != known.0 => Err(WireError::new(
+                Reason::Unavailable,
+                format!("node {known} coordinates the groups, not node {sender}"),
+            )),
+            (sender, known) => Ok(sender.is_none() || known.is_some()),
+        }
+    }
 }
 
 /// Returns when a partition has a record at its offset, the shard is sealed, or the time is over.
@@ -346,16 +358,8 @@ impl PartitionService for PartitionApi {
         let spec = replica.spec();
         let commits =
             parse_commits(commits, |partition| spec.topic.as_ref().is_some_and(|it| it.own.contains(partition)))?;
-        // A coordinator that was frozen would overwrite the commits of its successor.
-        let known = self.0.directory.coordinator();
-        if let Some((sender, known)) = coordinator.zip(known)
-            && sender != known.0
-        {
-            let text = format!("node {known} coordinates the groups, not node {sender}");
-            return Err(WireError::new(Reason::Unavailable, text).into());
-        }
         // If the sender cannot be verified, healthy groups must still advance.
-        let may_rewind = coordinator.is_none() || known.is_some();
+        let may_rewind = self.check_coordinator(coordinator)?;
         replica.commit_offsets(&consumer_group_key(group)?, commits, may_rewind).await.map_err(
             |error| match error {
                 CommitError::TooLarge(error) => WireError::new(Reason::LimitExceeded, error.to_string()),
@@ -370,7 +374,8 @@ impl PartitionService for PartitionApi {
         &self,
         request: Request<ListCommitsRequest>,
     ) -> Result<Response<ListCommitsResponse>, Status> {
-        let ListCommitsRequest { shard, group } = request.into_inner();
+        let ListCommitsRequest { shard, group, coordinator } = request.into_inner();
+        self.check_coordinator(coordinator)?;
         let (replica, reader) = (self.0.replica(shard.as_ref())?, consumer_group_key(group)?);
         let listed = |_| ListCommitsResponse { commits: to_commits(&replica.commits(&reader)) };
         self.answer(&replica, replica.read_barrier().await.map(listed))

@@ -384,13 +384,16 @@ async fn many_groups_commit_a_thousand_partitions_with_metadata_and_keep_them_th
     cluster.leader(1).await;
     let mut after = client(&cluster, 1).await;
     for nth in [0, 39] {
-        let listed = after.list_commits(ListCommitsRequest { shard: SHARD, group: group(nth) }).await.unwrap();
+        let listed = after
+            .list_commits(ListCommitsRequest { shard: SHARD, group: group(nth), coordinator: None })
+            .await
+            .unwrap();
         assert!(listed.into_inner().commits == commits(nth), "group {nth}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replaced_coordinator_cannot_move_an_offset_back() {
+async fn a_replaced_coordinator_can_neither_move_an_offset_back_nor_read_it() {
     let cluster = Cluster::start(1).await;
     let topic = TopicShard::new(Partitions(1).into(), HashRange::FULL, ShardOffsets::default());
     cluster.apply(&[ReplicaSpec { topic: Some(topic), ..spec(1, &[1]) }]);
@@ -405,6 +408,8 @@ async fn a_replaced_coordinator_cannot_move_an_offset_back() {
         let request = CommitOffsetsRequest { shard: SHARD, group: group.clone(), commits, coordinator: Some(node) };
         assert_eq!(client.commit_offsets(request).await.is_ok(), is_accepted);
     }
-    let listed = client.list_commits(ListCommitsRequest { shard: SHARD, group }).await.unwrap();
-    assert_eq!(listed.into_inner().commits[0].offset, 9);
+    cluster.controller.send_replace(true);
+    let asked_by = |node| ListCommitsRequest { shard: SHARD, group: group.clone(), coordinator: Some(node) };
+    assert_eq!(client.list_commits(asked_by(1)).await.unwrap().into_inner().commits[0].offset, 9);
+    assert!(client.list_commits(asked_by(2)).await.is_err(), "its catalog may lack the shard with the newest commit");
 }
