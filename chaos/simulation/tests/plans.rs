@@ -81,8 +81,10 @@ fn a_plan_is_the_same_after_it_was_written_and_read() {
 
 #[test]
 fn every_recorded_plan_can_be_read_and_names_its_cause() {
-    for folder in ["recorded", "recorded/open"] {
-        let files = recorded::files_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
+    let folders = ["recorded", "recorded/open"].map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
+    // Git keeps no empty folder.
+    for folder in folders.iter().filter(|folder| !folder.ends_with("open") || folder.exists()) {
+        let files = recorded::files_in(folder).unwrap();
         assert!(!files.is_empty());
         for file in files {
             assert!(!Recorded::read(&file).unwrap().cause.is_empty(), "{}", file.display());

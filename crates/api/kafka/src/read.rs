@@ -21,9 +21,9 @@ use thalweg_catalog::{Catalog, Shard, Stream};
 use thalweg_client::partitions::{OffsetRanges, PartitionCalls};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
-use thalweg_proto::v1::{FindHighestTimeRequest, FindTimeRequest};
+use thalweg_proto::v1::{FindHighestTimeRequest, FindTimeRequest, PartitionRead, ReadPartitionsRequest};
 use thalweg_types::{Partition, Partitions, ShardId};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
@@ -32,6 +32,7 @@ pub(crate) use fetch::{AnswerMemory, FetchMemory, Fetcher, Software};
 
 /// How long a call tries to reach the leader of a shard. An election takes less.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);
+const GAP_SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST_TIME: i64 = -3;
@@ -143,7 +144,9 @@ impl Session {
                     let partition = topic.partition(wanted.partition_index)?;
                     match wanted.timestamp {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
-                        EARLIEST | EARLIEST_LOCAL => Ok((earliest.first(partition, oldest).await? as i64, -1)),
+                        EARLIEST | EARLIEST_LOCAL => {
+                            Ok((earliest.start(topic.partitions, partition).await? as i64, -1))
+                        }
                         HIGHEST_TIME => earliest.highest_time(partition).await,
                         LATEST_TIERED => Ok(NOT_FOUND),
                         ..LATEST_TIERED => Err(Code::UnsupportedVersion
@@ -169,11 +172,13 @@ pub(crate) struct Shards<'s> {
     session: &'s Session,
     stream: Arc<Stream>,
     answers: BTreeMap<ShardId, Result<OffsetRanges>>,
+    /// When the search for gaps ends, for all partitions together.
+    gap_deadline: Option<Instant>,
 }
 
 impl<'s> Shards<'s> {
     pub(crate) fn new(session: &'s Session, stream: Arc<Stream>) -> Shards<'s> {
-        Shards { session, stream, answers: BTreeMap::new() }
+        Shards { session, stream, answers: BTreeMap::new(), gap_deadline: None }
     }
 
     /// The offsets of a partition in a shard, from the position to the end. `None` if the position is the index of a batch
@@ -245,6 +250,48 @@ impl<'s> Shards<'s> {
             end = offsets.end;
         }
         Ok(end)
+    }
+
+    /// The earliest offset from which a consumer can read to the end of the partition.
+    ///
+    /// Trims and retention follow arrival times. If the clock of a parent's leader was ahead, they can remove the first
+    /// records of a child while the parent keeps its last ones. The partition then starts after that gap. Otherwise a
+    /// consumer that resets its offset at the gap would return to the parent, and never get past the gap.
+    async fn start(&mut self, partitions: Partitions, partition: Partition) -> Result<u64> {
+        let first = self.first(partition, oldest).await?;
+        let stream = self.stream.clone();
+        // A compacted shard takes over the records of its parents, so its first offset does not indicate a gap.
+        if stream.settings.kafka.is_compacted() {
+            return Ok(first);
+        }
+        let follows_records = |shard: &&Shard| shard.inherited_offset(partitions, partition) > first;
+        let newest_first = Vec::from_iter(stream.shards_of_partition(partition).take_while(follows_records));
+        let deadline = *self.gap_deadline.get_or_insert(Instant::now() + GAP_SEARCH_TIMEOUT);
+        for shard in newest_first {
+            // An unavailable shard is skipped, because a start that is too low makes no consumer miss a record.
+            if let Ok(Ok(Some(start))) = timeout_at(deadline, self.end_of_gap(shard, partitions, partition)).await {
+                return Ok(start);
+            }
+        }
+        Ok(first)
+    }
+
+    /// The first retained offset of a partition in this shard, if the shard has removed the records before it.
+    async fn end_of_gap(&mut self, shard: &Shard, partitions: Partitions, partition: Partition) -> Result<Option<u64>> {
+        let offset = shard.inherited_offset(partitions, partition).max(shard.offset_floor(partitions, partition));
+        let retained = self.answer(shard, oldest(shard.id)).await?.of(partition)?;
+        if retained.start <= offset {
+            return Ok(None);
+        }
+        // A fetch skips the offsets of an abandoned object without an error, so only a read can confirm the gap.
+        let request = ReadPartitionsRequest {
+            shard: Some(to_shard_ref(self.stream.id, shard.id)),
+            partitions: vec![PartitionRead { partition: partition.into(), offset, index: 0, max_bytes: 1 }],
+            max_bytes: 1,
+            ..ReadPartitionsRequest::default()
+        };
+        let answer = self.session.shard_calls(&self.stream).read(request).await?;
+        Ok(answer.partitions.iter().any(|progress| progress.is_expired).then_some(retained.start))
     }
 
     /// The offset and the time of the first record whose time is not below this one.

@@ -6,8 +6,8 @@
 //!
 //! Holds: a batch is refused as out of order only if a predecessor is certain to be missing. If the shards may have
 //! forgotten the producer, it goes on with any sequence, as in Kafka. An open shard knows only its own parts, so a batch is
-//! written without asking only if no closed shard can have a part of it. What a shard may have forgotten is judged by arrival
-//! times, so a trim can still cause a refusal if the clocks of the shards' leaders differ.
+//! written without asking only if no closed shard can have a part of it. A shard's batches are newer than those of its
+//! ancestors. Other shards are compared by arrival times, so a trim can still cause a refusal if their leaders' clocks differ.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -168,6 +168,17 @@ impl Windows {
         times.any(|until| until > 0 && until.saturating_add(PARTS_APART_MS) >= newest.arrived_ms)
     }
 
+    /// Whether a descendant of a shard with a part of this batch has forgotten any batch. That batch was written later,
+    /// even if a wrong clock has given it an earlier arrival time.
+    fn has_descendant_forgotten(&self, tag: u64) -> bool {
+        let has_part = |window: &DescribeProducerResponse| window.batches.iter().any(|part| part.sequence == tag);
+        let mut sealed = self.shards.iter().filter(|(.., window)| window.is_sealed && has_part(window));
+        sealed.any(|(ancestor, keys, _)| {
+            let mut descendants = self.shards.iter().filter(|(id, range, _)| id > ancestor && range.overlaps(keys));
+            descendants.any(|(.., window)| window.forgotten_until_ms > 0)
+        })
+    }
+
     /// Where a batch stands that is in order.
     pub(super) fn start(&self, numbered: Numbered) -> Result<Start> {
         let written = self.shards.iter().filter_map(|(shard, range, window)| {
@@ -205,7 +216,9 @@ pub(super) fn judge(first: i32, count: u32, known: Option<Known>, windows: &Wind
     let forgotten =
         windows.shards.iter().map(|(.., window)| window.forgotten_until_ms).fold(windows.unasked_until.0, u64::max);
     let follows = first == last.end && records == last.count;
-    let may_be_forgotten = forgotten >= newest.arrived_ms || first == last.end && windows.may_lack_part_of(newest);
+    let may_be_forgotten = forgotten >= newest.arrived_ms
+        || windows.has_descendant_forgotten(newest.sequence)
+        || first == last.end && windows.may_lack_part_of(newest);
     let may_follow = first >= last.end && may_be_forgotten && !has_overtaken;
     if !start.written.is_empty() || follows || may_follow { Ok(start) } else { out_of_order() }
 }
@@ -284,6 +297,25 @@ mod tests {
         assert_eq!(holders(10, None, &recently_trimmed(&[&[(0, 5, 5)], &[]])), None, "a whole batch is missing");
         let half = recently_trimmed(&[&[(0, 5, 3), (5, 5, 2)], &[(0, 5, 2)]]);
         assert_eq!(holders(10, None, &half), None, "the second shard remembers an earlier batch");
+    }
+
+    #[test]
+    fn a_batch_may_follow_one_that_a_child_has_trimmed_although_the_clock_of_the_parent_was_ahead() {
+        // The parent's batch has the arrival time 100, and the child has forgotten its batches until 50.
+        let mut lineage = windows(&[&[(0, 5, 5)], &[]], 50);
+        lineage.shards[0].2.is_sealed = true;
+        assert_eq!(holders(10, None, &lineage), Some(vec![]));
+        assert_eq!(holders(0, None, &lineage), Some(vec![0]), "a retry is still recognised");
+        assert_eq!(holders(10, Some(Known::Failed(Numbered::at(5, 5))), &lineage), None, "its predecessor has failed");
+
+        lineage.shards[1].2.forgotten_until_ms = 0;
+        assert_eq!(holders(10, None, &lineage), None, "only the parent has forgotten batches");
+
+        lineage.shards[1].2.forgotten_until_ms = 50;
+        for (shard, range) in lineage.shards.iter_mut().zip(HashRange::tile(2)) {
+            shard.1 = range;
+        }
+        assert_eq!(holders(10, None, &lineage), None, "the second shard is not a descendant");
     }
 
     #[test]
