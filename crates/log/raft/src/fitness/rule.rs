@@ -25,11 +25,12 @@ impl Voter {
 
 /// The voters to which `leader` should hand over, the fittest first. Equally fit voters keep their order.
 pub(crate) fn successors(leader: Voter, voters: &[Voter]) -> Vec<NodeId> {
-    let storing = voters.iter().filter(|voter| voter.id != leader.id && voter.node < Fitness::DiskFull).count();
+    let is_unaffected = |voter: &&Voter| voter.node < Fitness::DiskFull && voter.node != leader.fitness();
+    let unaffected = voters.iter().filter(|voter| voter.id != leader.id).filter(is_unaffected).count();
     let is_better = |voter: &&Voter| match leader.fitness() {
         Fitness::Fit | Fitness::Recovering => false,
-        // Every other leader would have to wait for this replica too, and so would its election.
-        Fitness::Slow | Fitness::DiskFull if 2 * storing <= voters.len() => false,
+        // Every other leader would have to wait for this replica or one like it, and so would its election.
+        Fitness::Slow | Fitness::DiskFull if 2 * unaffected <= voters.len() => false,
         // Leading may be what makes a node slow, so a voter that was slow a moment ago would be slow again.
         Fitness::Unsteady | Fitness::Slow => voter.fitness() == Fitness::Fit,
         unfit => voter.fitness() < unfit,
@@ -61,13 +62,14 @@ mod tests {
     fn an_unfit_leader_hands_over_to_the_fittest_voter() {
         assert_eq!(successors_of_first(&[DiskFull, Slow, Fit]), [3, 2]);
         assert_eq!(successors_of_first(&[PartlyUnreachable, PartlyUnreachable, Recovering]), [3]);
+        assert_eq!(successors_of_first(&[Slow, Fit, RejectsClients]), [2]);
         assert_eq!(successors_of_first(&[Unsteady, Recovering, Fit]), [3]);
         assert_eq!(successors_of_first(&[Stopping, Down, DiskFull]), [3]);
     }
 
     #[test]
     fn a_leader_stays_if_a_handover_would_not_help() {
-        let needed = [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Fit, Down]];
+        let needed = [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Fit, Down], [Slow, Fit, Slow]];
         for nodes in needed.into_iter().chain([[Slow, Recovering, Slow], [Recovering, Fit, Fit]]) {
             assert!(successors_of_first(&nodes).is_empty(), "{nodes:?}");
         }
