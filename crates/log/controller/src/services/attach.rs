@@ -93,11 +93,13 @@ async fn serve_session(
             }
         }
     };
+    // When this node stops leading, all sessions end. An update after that would say that the shards have lost their leaders.
     tokio::select! {
-        () = listen => {}
-        () = send_updates(&proposer, &encoded, listener, &updates) => {}
+        biased;
         () = deposed(&node.replica) => drop(updates.try_send(Err(not_leader(node)))),
         () = node.stop.cancelled() => {}
+        () = send_updates(&proposer, &encoded, listener, &updates) => {}
+        () = listen => {}
     }
     proposer.hub.detach(session);
 }
