@@ -18,8 +18,8 @@ use crate::workload::stream;
 pub(super) struct Watch {
     /// The highest term of each group that has had a leader.
     terms: BTreeMap<GroupId, u64>,
-    /// The last leader of each group.
-    leaders: BTreeMap<GroupId, u64>,
+    /// Whether a node has had no room for any entry. Full disks are no longer equal then, and leaders may have to move.
+    has_run_out_of_room: bool,
     /// The probes that were reported as late, with the number of the event.
     late: BTreeSet<(u32, Probe)>,
 }
@@ -35,7 +35,7 @@ impl Director {
         if !self.world.plan.features.checks_progress {
             return;
         }
-        let elections = self.needless_elections();
+        let elections = self.new_terms();
         let Some(&(ends_ms, fault)) = self.running.iter().find(|(_, event)| event.aim == Aim::Leader) else { return };
         let is_alone = self.running.len() == 1;
         let now = self.now();
@@ -52,7 +52,8 @@ impl Director {
                 violated("progress", format!("{probe:?} has waited for {waited_ms} ms"));
             }
         }
-        if progress::affects_all(fault.kind) && !elections.is_empty() {
+        self.progress.has_run_out_of_room |= self.world.machines.iter().any(|machine| is_out_of_room(machine));
+        if progress::affects_all(fault.kind) && !elections.is_empty() && !self.progress.has_run_out_of_room {
             violated("steady leaders", format!("elections in {elections:?}, although all nodes have the fault"));
         }
         if progress::requires_hand_over(fault.kind) && is_alone && lasted_ms > RECOVERY_MS {
@@ -65,13 +66,16 @@ impl Director {
         }
     }
 
-    /// Whether the probe's node is ready, and its shard and the controller have a majority of nodes that are not disabled.
+    /// Whether the probe's node is ready, and its shard and the controller have a majority of nodes that are not disabled,
+    /// and a majority whose disks are not slow.
     fn has_healthy_path(&self, probe: Probe) -> bool {
         let has = |node: u64, is_kind: fn(FaultKind) -> bool| {
             self.running.iter().any(|(_, event)| event.node == node && is_kind(event.kind))
         };
-        let has_majority =
-            |nodes: &[NodeId]| 2 * nodes.iter().filter(|node| has(node.0, progress::disables)).count() < nodes.len();
+        let has_majority = |nodes: &[NodeId]| {
+            let are_few = |is_kind| 2 * nodes.iter().filter(|node| has(node.0, is_kind)).count() < nodes.len();
+            are_few(progress::disables) && are_few(|kind| kind == FaultKind::SlowDisk)
+        };
         let Some(image) = self.world.newest_image() else { return true };
         let shard = image.catalog.shard(&stream(), probe.shard);
         !probe.via.is_some_and(|node| has(node, progress::makes_unready))
@@ -79,28 +83,25 @@ impl Director {
             && shard.is_none_or(|shard| has_majority(&shard.replicas))
     }
 
-    /// The groups whose term has risen since the last call, although their leader could still store entries.
-    fn needless_elections(&mut self) -> Vec<GroupId> {
-        let Watch { terms, leaders, .. } = &mut self.progress;
-        let mut needless = Vec::new();
-        for machine in &self.world.machines {
-            for (group, status) in statuses(machine) {
-                if let Some(term) = terms.get_mut(&group).filter(|term| status.term > **term) {
-                    *term = status.term;
-                    needless.extend((!is_out_of_room(self.world.machine(leaders[&group]), group)).then_some(group));
-                }
-                if status.leading && *terms.entry(group).or_insert(status.term) == status.term {
-                    leaders.insert(group, machine.id.0);
-                }
+    /// The groups whose term has risen since the last call.
+    fn new_terms(&mut self) -> Vec<GroupId> {
+        let mut risen = Vec::new();
+        for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine)) {
+            if status.leading {
+                self.progress.terms.entry(group).or_insert(status.term);
+            }
+            if let Some(term) = self.progress.terms.get_mut(&group).filter(|term| status.term > **term) {
+                *term = status.term;
+                risen.push(group);
             }
         }
-        needless
+        risen
     }
 }
 
-/// Whether a node can store no entry of any kind. Of equally full disks, the one whose log segment ends first does so.
-fn is_out_of_room(machine: &Machine, group: GroupId) -> bool {
-    let log = machine.view().and_then(|view| view.log.known_group(group));
+/// This happens when the log's segment ends, on a disk that has no space for another one.
+fn is_out_of_room(machine: &Machine) -> bool {
+    let log = machine.view().and_then(|view| view.log.known_group(*view.log.groups().first()?));
     log.is_some_and(|log| matches!(log.admits(&[]), Err(StorageError::Full { .. })))
 }
 

@@ -191,7 +191,9 @@ fn check_records(world: &World, saved: &Saved, records: &BTreeMap<RecordPlace, H
     for (place, hash, since_ns) in world.recorder.check(|history| Vec::from_iter(known_records(history))) {
         match records.get(&place) {
             Some(restored) => ensure!(*restored == hash, "{place:?} is restored with other bytes"),
-            None => ensure!(since_ns >= saved.began_ns || may_have_expired(world, place), "{place:?} is not restored"),
+            None if since_ns >= saved.began_ns || may_have_expired(world, place) => {}
+            // A restore completes a trim.
+            None => ensure!(world.recorder.awaits_trim(place), "{place:?} is not restored"),
         }
     }
     Ok(())

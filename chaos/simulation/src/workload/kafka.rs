@@ -205,13 +205,13 @@ impl Shared {
         marks.iter().for_each(|mark| ledger.send(*mark, now_ns(), self.world.time.calendar()));
     }
 
-    fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark]) {
+    fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark], is_retry: bool) {
         let mut ledger = self.ledger(partition.stream);
-        // The retry of a batch that is already compacted has no offset.
-        let is_compacted = first_offset == -1 && self.world.plan.features.compaction.is_some();
+        // A node may no longer know the offset of an earlier attempt.
+        let has_offset = first_offset != -1 || !is_retry;
         for (offset, mark) in (first_offset..).zip(marks) {
             ledger.settle(*mark, Some(now_ns()));
-            if partition.stream == TOPIC && !is_compacted {
+            if partition.stream == TOPIC && has_offset {
                 self.check(ledger.place(partition.index, offset, *mark));
             }
         }

@@ -173,6 +173,16 @@ impl Recorder {
         self.history.lock().trims.iter().any(|trim| trim.shard == shard && position < trim.before)
     }
 
+    /// Whether an operator has asked to delete a record that was read. Its shard may not have done so yet.
+    pub fn awaits_trim(&self, (shard, position): (ShardId, Position)) -> bool {
+        let arrived_ms = {
+            let history = self.history.lock();
+            let mut seen = history.reads.iter().filter(|read| read.shard == shard).flat_map(|read| &read.records);
+            seen.find(|seen| seen.position == position && seen.arrived_ms > 0).map(|seen| seen.arrived_ms)
+        };
+        arrived_ms.is_some_and(|arrived_ms| self.first_trim_request(arrived_ms).is_some())
+    }
+
     /// Whether any record has been trimmed.
     pub fn has_trims(&self) -> bool {
         !self.history.lock().trims.is_empty()

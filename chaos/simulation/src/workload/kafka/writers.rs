@@ -41,6 +41,7 @@ impl Marks {
 struct Batch {
     sequence: i32,
     marks: Vec<Mark>,
+    attempts: u32,
 }
 
 impl Batch {
@@ -73,7 +74,7 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         let in_flight = if actor.is_loading() { actor.random.random_range(1..=IN_FLIGHT_MAX) } else { 0 };
         while waiting.len() < in_flight {
             let count = actor.random.random_range(1..=RECORDS_MAX);
-            let batch = Batch { sequence, marks: (0..count).map(|_| marks.next(&mut actor)).collect() };
+            let batch = Batch { sequence, marks: (0..count).map(|_| marks.next(&mut actor)).collect(), attempts: 0 };
             actor.shared.send(partition.stream, &batch.marks);
             waiting.push_back(batch);
             sequence += count as i32;
@@ -82,21 +83,22 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         // Requests that arrive together are merged, and those that arrive apart are pipelined.
         let gap = Duration::from_millis(actor.random.random_range(0..shared.world.plan.burst_gap_ms_max(4)));
         let sending = async |connection: &mut Connection| {
-            for batch in &waiting {
+            for batch in &mut waiting {
+                batch.attempts += 1;
                 connection.produce(partition, &batch.records()).await?;
                 if !gap.is_zero() {
                     tokio::time::sleep(gap).await;
                 }
             }
             while let Some(batch) = waiting.front() {
-                shared.acknowledge(partition, connection.produced().await?, &batch.marks);
+                shared.acknowledge(partition, connection.produced().await?, &batch.marks, batch.attempts > 1);
                 waiting.pop_front();
             }
             Ok(())
         };
         // The first batch of the connection follows an acknowledged one.
         if actor.call("produce", sending).await == Err(Failure::OUT_OF_ORDER) {
-            let (writer, Batch { sequence, marks }) = (actor.number, &waiting[0]);
+            let (writer, Batch { sequence, marks, .. }) = (actor.number, &waiting[0]);
             // No shard has to remember a batch for longer than its retention, and no real producer retries that long.
             if !shared.ledger(partition.stream).may_have_expired(&marks[0]) {
                 shared.violated(format!("{partition:?} refuses batch {sequence} of {writer} as out of order"));

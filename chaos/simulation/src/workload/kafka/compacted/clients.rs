@@ -79,7 +79,7 @@ async fn send(actor: &mut Actor, table: &Table, serials: Range<usize>) {
         ..record_of(actor.number, serial, &table.history.lock().writes[serial])
     };
     let records: Vec<Record> = serials.clone().map(record).collect();
-    let mut targets = BTreeSet::new();
+    let (mut targets, began_ms) = (BTreeSet::new(), table.world.time.now_ms());
     let first_offset = loop {
         targets.extend(shards(&table.world).into_iter().filter(|(_, is_open)| *is_open).map(|(id, _)| id));
         match produce(actor, table, &records).await {
@@ -89,8 +89,11 @@ async fn send(actor: &mut Actor, table: &Table, serials: Range<usize>) {
         }
         actor.pause().await;
     };
-    // A shard's memory of producers is deleted with the shard, which takes only seconds with these short windows.
-    let may_repeat = !targets.is_subset(&shards(&table.world).into_iter().map(|(id, _)| id).collect());
+    // A shard's memory of producers is deleted with the shard, which takes only seconds with these short windows. A closed
+    // shard is asked only for a day.
+    let is_late = table.world.time.moved_at_ms().is_some_and(|moved_ms| moved_ms >= began_ms);
+    let asked = shards(&table.world).into_iter().filter(|(_, is_open)| *is_open || !is_late);
+    let may_repeat = !targets.is_subset(&asked.map(|(id, _)| id).collect());
     let mut history = table.history.lock();
     for (place, write) in (0..).zip(&mut history.writes[serials]) {
         // The retry of a batch that is already compacted is acknowledged with the offset -1.
