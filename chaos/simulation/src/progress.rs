@@ -85,6 +85,10 @@ pub(crate) fn replace_schedule(plan: &mut Plan, random: &mut StdRng, request: &R
         if affects_all(kind) && period_ms > FIRST_FAULT_MS {
             continue;
         }
+        if kind == FaultKind::SlowDiskAll {
+            // With one entry for each sync, these disks could not keep up with the probes alone.
+            plan.tuning.batch_bytes_max = plan.tuning.batch_bytes_max.max(64 * 1024);
+        }
         // With an odd number `Hold` affects one link, and with a small one `DiskFull` leaves less than the reserve.
         let dice = u64::from(random.random::<u32>()) | u64::from(kind == FaultKind::Hold);
         let at_ms = period_ms + random.random_range(0..1_000);
