@@ -206,7 +206,8 @@ pub(super) fn remembered_by(caller: &IntroduceRequest, node: NodeId) -> Option<P
     Some(PeerRecord { node, run: Run { starts: known.starts, nonce: known.token }, durable_block: known.durable_block })
 }
 
-/// `None` if there is no node of this cluster at `address`, or one of a version that does not answer this.
+/// Sends the introduction to `address`. Returns `None` if no current member of this cluster responds there, or if its
+/// version does not support the request.
 async fn ask(node: &Node, address: &str, request: &IntroduceRequest) -> Option<IntroduceResponse> {
     let answer = node.dialer.peer(address).ok()?.introduce(request.clone()).await.ok()?.into_inner();
     (answer.cluster_id == request.cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
