@@ -144,6 +144,8 @@ pub struct Features {
     pub changes_topic: bool,
     /// Kafka's clients also form a group in the consumer protocol.
     pub has_kafka_members: bool,
+    /// An operator moves that group. After a recent seek, a new coordinator adopts no member, so adoptions need other runs.
+    pub seeks_kafka_group: bool,
     /// A compacted topic, with Kafka clients of its own.
     pub compaction: Option<CompactionPlan>,
     /// Encryption at rest, with rotations and missing keys.

@@ -19,6 +19,7 @@ const REMOVALS: &[fn(&mut Plan)] = &[
     |plan| plan.features.compaction = None,
     |plan| plan.features.has_kafka = false,
     |plan| plan.features.changes_topic = false,
+    |plan| plan.features.seeks_kafka_group = false,
     |plan| plan.features.has_kafka_members = false,
     |plan| plan.features.tiering = None,
     |plan| plan.features.encryption = None,

@@ -33,6 +33,7 @@ pub(super) fn add(feature: Feature, plan: &mut Plan, schedule: &mut Schedule, ra
             plan.features.has_kafka = true;
             plan.features.has_kafka_members = true;
             plan.features.changes_topic = random.random();
+            plan.features.seeks_kafka_group = random.random();
         }
         Feature::Compaction => add_compaction(plan, schedule, random),
         Feature::ZoneReads => plan.features.has_zones = true,

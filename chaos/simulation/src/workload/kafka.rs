@@ -111,8 +111,7 @@ pub async fn run(world: Arc<World>) {
         for _ in 0..MEMBERS {
             actors.spawn(members::take_part(actor(), owners.clone()));
         }
-        // After a recent seek, a new coordinator adopts no member. The other seeds cover adoptions.
-        if world.plan.seed.is_multiple_of(2) {
+        if world.plan.features.seeks_kafka_group {
             actors.spawn(members::seek(actor()));
         }
     }
