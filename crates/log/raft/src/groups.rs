@@ -126,7 +126,7 @@ impl RaftGroups {
         let group = Group::new(GroupReplica::new(id, options, node.clone(), parts));
         let _one_at_a_time = self.0.opening.lock().await;
         if let Some(open) = self.get(id) {
-            let _ = group.replica().core.raft().shutdown().await;
+            group.replica().shut_down().await;
             return Ok(open);
         }
         node.repairs.clear_waiting(id);
@@ -178,7 +178,7 @@ impl RaftGroups {
         group.replica().core.is_closing.store(true, Release);
         group.replica().tasks.lock().drain(..).for_each(|task| task.abort());
         group.replica().repairer.close();
-        let _ = group.replica().core.raft().shutdown().await;
+        group.replica().shut_down().await;
     }
 
     /// Stops a group and deletes its data.

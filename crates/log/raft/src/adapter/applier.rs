@@ -40,6 +40,8 @@ struct ApplierShared {
     applied: watch::Sender<u64>,
     applied_term: watch::Sender<u64>,
     snapshot_due: watch::Sender<u64>,
+    /// Each step that changes the log holds a receiver while it runs.
+    is_closed: watch::Sender<bool>,
 }
 
 struct ApplierState {
@@ -65,10 +67,25 @@ impl Applier {
             applied: watch::Sender::new(applied.map_or(0, |id| id.index)),
             applied_term: watch::Sender::new(applied.map_or(0, |id| codec::term_of(&id))),
             snapshot_due: watch::Sender::new(log.state().trimmed.map_or(0, |(index, _)| index)),
+            is_closed: watch::Sender::new(false),
         });
         let weak = Arc::downgrade(&shared);
         log.set_checkpoint_source(Arc::new(move || Some(weak.upgrade()?.state.lock().checkpoint())));
         Ok(Applier { shared })
+    }
+
+    /// Waits for the step that is running, and refuses all later ones. openraft's worker outlives its group, and would
+    /// otherwise install a snapshot in a log that has been deleted or opened again.
+    pub(crate) async fn close(&self) {
+        self.shared.is_closed.send_replace(true);
+        self.shared.is_closed.closed().await;
+    }
+
+    /// [`Applier::close`] waits until the result is dropped.
+    fn begin_step(&self) -> io::Result<watch::Receiver<bool>> {
+        let step = self.shared.is_closed.subscribe();
+        let is_closed = *step.borrow();
+        if is_closed { Err(io::Error::other("the group is closed")) } else { Ok(step) }
     }
 
     /// Index of the last applied entry; moves after every apply.
@@ -325,7 +342,7 @@ impl Applier {
         }
         // Publish before answering, because a client that gets its response may read the record at once.
         if let Some(last) = last {
-            self.publish(last);
+            outcome = outcome.and(self.begin_step().map(|_step| self.publish(last)));
         }
         answers.into_iter().for_each(|(responder, response)| responder.send(response));
         outcome
@@ -334,6 +351,7 @@ impl Applier {
     /// Continues from a snapshot, and trims the log that it covers.
     pub(crate) async fn install_snapshot_and_trim(&self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
         let Some(last) = meta.last_log_id else { return Ok(()) };
+        let _step = self.begin_step()?;
         let checkpoint = {
             let mut state = self.shared.state.lock();
             debug_assert!(state.applied.is_none_or(|id| id.index <= last.index), "a snapshot undoes no applied entry");

@@ -111,4 +111,10 @@ impl GroupReplica {
             tasks: Mutex::default(),
         })
     }
+
+    /// Stops openraft, so that it changes the log no more.
+    pub(crate) async fn shut_down(&self) {
+        let _ = self.core.raft().shutdown().await;
+        self.applier.close().await;
+    }
 }

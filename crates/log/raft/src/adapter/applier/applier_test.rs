@@ -42,3 +42,18 @@ async fn a_snapshot_replaces_uncommitted_entries_of_a_later_term() {
     let state = group.log().state();
     assert_eq!((state.trimmed, state.last), (Some((9, 4)), Some((10, 7))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_late_snapshot_does_not_bring_a_deleted_group_back() {
+    let (groups, group) = first_member().await;
+    let applier = group.replica().applier.clone();
+    let meta = SnapshotMeta { last_log_id: Some(log_id(4, 9)), last_membership: StoredMembers::default() };
+    let running = applier.begin_step().unwrap();
+    let mut destroying = std::pin::pin!(groups.destroy(group.id()));
+    assert!(tokio::time::timeout(std::time::Duration::from_secs(60), &mut destroying).await.is_err());
+    drop(running);
+    destroying.await.unwrap();
+
+    assert!(applier.install_snapshot_and_trim(&meta, Bytes::new()).await.is_err());
+    assert!(!groups.holds(group.id()));
+}
