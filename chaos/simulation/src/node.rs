@@ -208,7 +208,9 @@ fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
     let seeds = machine.seeds.clone().unwrap_or_else(first_nodes);
     let mut controller = thalweg_controller::Options::new(advertised, seeds);
     controller.node_dead_after = tuning.node_dead_after;
-    controller.catalog_bytes_max = tuning.catalog_bytes_max();
+    // The catalog of a standby also has the state of the queues, but its snapshot has few events.
+    let catalog_factor = if Arc::ptr_eq(machine, &world.standby) { 6 } else { 1 };
+    controller.catalog_bytes_max = catalog_factor * tuning.catalog_bytes_max();
     let shard = thalweg_shard::Options::default();
     CoreOptions {
         raft: thalweg_raft::Options { scrub_interval: SCRUB_INTERVAL, ..thalweg_raft::Options::default() },
