@@ -35,6 +35,10 @@ const WRITTEN: [(i32, usize); 4] = [(0, usize::MAX), (1, 60), (3, usize::MAX), (
 const LAG_MS_MAX: u64 = 8_000;
 /// Maximum time from the last write until nothing is left to remove. Wrong clocks may have dated records ahead.
 const COMPACTS_WITHIN: Duration = Duration::from_secs(200);
+/// The time that each closed shard adds if a round needs up to a hundred passes, because every pass reads all ancestors.
+const PASSES_PER_ANCESTOR: Duration = Duration::from_secs(15);
+/// This memory holds fewer keys than most plans have.
+const TINY_MEMORY_BYTES: usize = 512;
 const POLL: Duration = Duration::from_secs(2);
 
 /// The settings of the topic and of the nodes' compaction.
@@ -58,7 +62,7 @@ impl CompactionPlan {
             tombstone_retention_ms: random.random_range(3_000..10_000),
             window_ms: [1_000, 2_000, 5_000][random.random_range(0..3)],
             batch_bytes: [512, 2_048, 8_192][random.random_range(0..3)],
-            memory_bytes: [512, 65_536][random.random_range(0..2)],
+            memory_bytes: [TINY_MEMORY_BYTES, 65_536][random.random_range(0..2)],
             keys: [8, 40, 100][random.random_range(0..3)],
             deletes: random.random_bool(0.3),
         }
@@ -170,8 +174,11 @@ pub async fn run(world: Arc<World>, plan: CompactionPlan) {
             return;
         }
         let mut pending = String::new();
-        if timeout(COMPACTS_WITHIN, await_compaction(actor(), &tables, &mut pending)).await.is_err() {
-            world.violated("liveness", format!("`{TOPIC}` is not compacted after {COMPACTS_WITHIN:?}: {pending}"));
+        let image = world.newest_image().filter(|_| plan.memory_bytes == TINY_MEMORY_BYTES);
+        let ancestors = image.and_then(|image| closed_shards(&image.catalog)).unwrap_or(0);
+        let limit = COMPACTS_WITHIN + PASSES_PER_ANCESTOR * ancestors as u32;
+        if timeout(limit, await_compaction(actor(), &tables, &mut pending)).await.is_err() {
+            world.violated("liveness", format!("`{TOPIC}` is not compacted after {limit:?}: {pending}"));
         }
     };
     tokio::join!(Box::pin(restoring), Box::pin(finishing));
@@ -182,7 +189,7 @@ pub async fn run(world: Arc<World>, plan: CompactionPlan) {
 async fn await_compaction(mut actor: Actor, tables: &[Arc<Table>], pending: &mut String) {
     let world = actor.shared.world.clone();
     *pending = "a parent shard remains".to_owned();
-    while !world.newest_image().is_some_and(|image| has_only_open_shards(&image.catalog)) {
+    while world.newest_image().and_then(|image| closed_shards(&image.catalog)) != Some(0) {
         sleep(POLL).await;
     }
     for table in tables {
@@ -207,6 +214,6 @@ async fn await_compaction(mut actor: Actor, tables: &[Arc<Table>], pending: &mut
     world.trace(format_args!("app: the topic is compacted"));
 }
 
-fn has_only_open_shards(catalog: &thalweg_catalog::Catalog) -> bool {
-    catalog.stream(&stream()).is_some_and(|topic| topic.shards.iter().count() == topic.open_shards().count())
+fn closed_shards(catalog: &thalweg_catalog::Catalog) -> Option<usize> {
+    catalog.stream(&stream()).map(|topic| topic.shards.iter().count() - topic.open_shards().count())
 }

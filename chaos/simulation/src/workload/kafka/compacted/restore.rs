@@ -14,7 +14,7 @@ use thalweg_types::Clock;
 use tokio::time::{sleep, timeout};
 
 use super::super::Actor;
-use super::{COMPACTS_WITHIN, POLL, Table, clients, has_only_open_shards, stream};
+use super::{COMPACTS_WITHIN, POLL, Table, clients, closed_shards, stream};
 use crate::workload::{APP, client, client_of, now_ns};
 
 /// The serial number of the record that marks the end of a restored partition. No write has it.
@@ -101,7 +101,7 @@ async fn restore_and_read(
     if world.time.has_leapt() {
         return Ok(());
     }
-    while !world.restored_topic.view().is_some_and(|view| has_only_open_shards(&view.image.borrow().catalog)) {
+    while world.restored_topic.view().and_then(|view| closed_shards(&view.image.borrow().catalog)) != Some(0) {
         sleep(POLL).await;
     }
     for table in tables {
