@@ -208,7 +208,7 @@ async fn an_old_disk_is_noticed_by_a_node_that_joined_after_its_snapshot() {
     }
     cluster.node(one).restore_data_from(&snapshot).unwrap();
     cluster.node(one).start().unwrap();
-    let warned = async || cluster.node(one).log().contains("knows a later state of this data directory").then_some(());
+    let warned = async || cluster.node(one).log().contains("older than what the node has acknowledged").then_some(());
     eventually("node 1 learns from node 4 that its disk is old", PATIENCE, warned).await.unwrap();
     for node in [two, three] {
         cluster.node(node).start().unwrap();

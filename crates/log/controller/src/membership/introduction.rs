@@ -457,7 +457,7 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 }
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
-async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
+pub(super) async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
     match fence(node, &missing.to_string(), &[known]).await {
         Ok(()) => {
             node.groups.close_all().await;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use thalweg_proto::peer::{AdoptRequest, IntroduceRequest};
 use thalweg_types::{Incarnation, NodeId};
-use tracing::error;
 
 use super::{introduction, past, recovery};
 use crate::node::Node;
@@ -22,8 +21,7 @@ pub(super) fn own_introduction(node: &Node, cluster_id: &str) -> Option<Introduc
     is_registered.then(|| introduction::request(node, cluster_id, introduction::records(node)))
 }
 
-/// Connects to the caller if it is a newcomer, unless it shows that this node's disk is old. That does not fence this
-/// node, because one leftover node could otherwise fence all nodes of a cluster that was rolled back.
+/// Connects to the caller if it is a newcomer. If it shows that this node's disk is old, this node restarts fenced instead.
 pub(crate) async fn meet(node: Arc<Node>, request: AdoptRequest) {
     let Some((caller, contact)) = request.introduction.zip(request.caller) else { return };
     let address = contact.peer_address;
@@ -33,12 +31,8 @@ pub(crate) async fn meet(node: Arc<Node>, request: AdoptRequest) {
     }
     let runs = node.keeper.get().runs;
     let known = introduction::remembered_by(&caller, node.id());
-    match known.and_then(|known| past::missing_before_contact(&runs, &known)) {
-        Some(missing) => error!(
-            other = caller.node_id,
-            %missing,
-            "not connecting to a node that knows a later state of this data directory: start the other nodes of the cluster"
-        ),
+    match known.and_then(|known| Some((past::missing_before_contact(&runs, &known)?, known))) {
+        Some((missing, known)) => introduction::fence_and_restart(&node, missing, known).await,
         None => node.groups.set_peer(NodeId(caller.node_id), address),
     }
 }

@@ -70,7 +70,7 @@ pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
 /// As [`missing`], if the present run has handled no request of the other node yet. That node may have noted this run from a
 /// refused connection, but it has its block from an earlier one.
 pub(crate) fn missing_before_contact(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
-    let ended_at = runs.last().map(|own| own.from_block).filter(|ended_at| *ended_at < known.durable_block);
+    let ended_at = runs.iter().map(|own| own.from_block).max().filter(|ended_at| *ended_at < known.durable_block);
     missing(runs, known).or(ended_at.map(|ended_at| Missing::Blocks { ended_at, known: known.durable_block }))
 }
 
@@ -123,10 +123,13 @@ mod tests {
 
     #[test]
     fn a_block_that_is_known_before_any_contact_is_of_an_earlier_run() {
-        let list = runs(&[(5, 50, 70), (6, 60, 90)]);
+        let mut list = runs(&[(5, 50, 70), (6, 60, 90)]);
         assert_eq!(missing_before_contact(&list, &known(6, 60, 90)), None);
-        let missing = missing_before_contact(&list, &known(6, 60, 99));
-        assert_eq!(missing, Some(Missing::Blocks { ended_at: 90, known: 99 }));
+        let later = known(6, 60, 99);
+        assert_eq!(missing_before_contact(&list, &later), Some(Missing::Blocks { ended_at: 90, known: 99 }));
+        account_for(&mut list, &later);
+        begin(&mut list, OwnRun { starts: 7, token: 70, from_block: 91 });
+        assert_eq!(missing_before_contact(&list, &later), None, "the replicas are fenced already");
     }
 
     proptest! {
