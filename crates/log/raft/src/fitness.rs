@@ -102,8 +102,10 @@ impl NodeContext {
             Some(condition) => condition.get_unfit_replicas(group.0),
             None => None,
         };
+        let write_ms = condition.as_ref().and_then(|condition| condition.typical_write_ms).unwrap_or(0);
         let node = condition.map_or(observed, |condition| condition.fitness().max(observed));
-        Voter { id, node, replica: replica.unwrap_or(Fitness::Fit) }
+        let has_slow_disk = node == Fitness::Slow && Duration::from_millis(write_ms) >= monitor::SLOW_FROM;
+        Voter { id, node, replica: replica.unwrap_or(Fitness::Fit), has_slow_disk }
     }
 }
 

@@ -15,6 +15,8 @@ pub(crate) struct Voter {
     pub(crate) node: Fitness,
     /// What applies to this replica alone.
     pub(crate) replica: Fitness,
+    /// Whether its node is [`Fitness::Slow`] because of its disk.
+    pub(crate) has_slow_disk: bool,
 }
 
 impl Voter {
@@ -25,11 +27,12 @@ impl Voter {
 
 /// The voters to which `leader` should hand over, the fittest first. Equally fit voters keep their order.
 pub(crate) fn successors(leader: Voter, voters: &[Voter]) -> Vec<NodeId> {
-    let is_unaffected = |voter: &&Voter| voter.node < Fitness::DiskFull && voter.node != leader.fitness();
+    let is_unaffected =
+        |voter: &&Voter| voter.node < Fitness::DiskFull && !(voter.has_slow_disk && leader.has_slow_disk);
     let unaffected = voters.iter().filter(|voter| voter.id != leader.id).filter(is_unaffected).count();
     let is_better = |voter: &&Voter| match leader.fitness() {
         Fitness::Fit | Fitness::Recovering => false,
-        // Every other leader would have to wait for this replica or one like it, and so would its election.
+        // Every other leader would have to wait for this replica or another slow disk, and so would its election.
         Fitness::Slow | Fitness::DiskFull if 2 * unaffected <= voters.len() => false,
         // Leading may be what makes a node slow, so a voter that was slow a moment ago would be slow again.
         Fitness::Unsteady | Fitness::Slow => voter.fitness() == Fitness::Fit,
@@ -52,9 +55,12 @@ mod tests {
     use super::Fitness::*;
     use super::*;
 
+    fn voter(id: u64, node: Fitness) -> Voter {
+        Voter { id: NodeId(id), node, replica: Fit, has_slow_disk: node == Slow }
+    }
+
     fn successors_of_first(nodes: &[Fitness]) -> Vec<u64> {
-        let voters = (1..).zip(nodes).map(|(id, node)| Voter { id: NodeId(id), node: *node, replica: Fit });
-        let voters = Vec::from_iter(voters);
+        let voters = Vec::from_iter((1..).zip(nodes).map(|(id, node)| voter(id, *node)));
         successors(voters[0], &voters).into_iter().map(|node| node.0).collect()
     }
 
@@ -68,6 +74,12 @@ mod tests {
     }
 
     #[test]
+    fn a_distant_voter_does_not_keep_a_slow_leader_in_place() {
+        let voters = [voter(1, Slow), voter(2, Fit), Voter { has_slow_disk: false, ..voter(3, Slow) }];
+        assert_eq!(successors(voters[0], &voters), [NodeId(2)]);
+    }
+
+    #[test]
     fn a_leader_stays_if_a_handover_would_not_help() {
         let needed = [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Fit, Down], [Slow, Fit, Slow]];
         for nodes in needed.into_iter().chain([[Slow, Recovering, Slow], [Recovering, Fit, Fit]]) {
@@ -78,9 +90,14 @@ mod tests {
     fn voters() -> impl Strategy<Value = Vec<Voter>> {
         let node = prop::sample::select(vec![Fit, Fit, Recovering, Unsteady, Slow, PartlyUnreachable, DiskFull, Down]);
         let replica = prop::sample::select(vec![Fit, Fit, OldRecordsUnreadable, KeyMissing]);
-        prop::collection::vec((node, replica), 1..6).prop_map(|voters| {
-            (0..).zip(voters).map(|(id, (node, replica))| Voter { id: NodeId(id), node, replica }).collect()
-        })
+        let voter = |(id, (node, replica, is_disk))| Voter {
+            id: NodeId(id),
+            node,
+            replica,
+            has_slow_disk: is_disk && node == Slow,
+        };
+        prop::collection::vec((node, replica, any::<bool>()), 1..6)
+            .prop_map(move |voters| (0..).zip(voters).map(voter).collect())
     }
 
     proptest! {
