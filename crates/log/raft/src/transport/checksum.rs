@@ -1,13 +1,13 @@
-//! The checksums of each frame: `inverted length u32 │ the frame │ CRC-32C u32`.
+//! The checksums of each frame: `inverted length u32 │ CRC-32C u32 │ the frame`.
 //!
 //! TCP's own checksum is weak, and does not cover what a proxy or a network card does to the bytes. A follower would store
 //! a changed entry under a valid checksum of its log, and later pass it on as a leader. The length is checked first, because
-//! a reader would wait for ever for the end of a frame that seems longer than it is.
+//! a reader would wait for ever for the end of a frame that seems longer than it is. The CRC precedes the frame, because a few
+//! bytes after a large entry would cost another write and another packet.
 //!
 //! Holds: the frames of a stream have checksums in both directions if its request and its response have [`HEADER`]. Earlier
 //! releases neither send nor repeat that header.
 
-use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 use http::{HeaderMap, HeaderValue};
 
@@ -28,24 +28,17 @@ pub(crate) fn is_announced(headers: &HeaderMap) -> bool {
 
 /// The frame with its checksums.
 pub(crate) fn add(mut frame: Frame) -> Frame {
-    frame.parts.push(Bytes::copy_from_slice(&checksum_of(&frame)));
-    let length = (CHECKSUM_BYTES + frame.byte_count()) as u32;
-    frame.parts.insert(0, Bytes::copy_from_slice(&(!length).to_be_bytes()));
+    let length = (2 * CHECKSUM_BYTES + frame.byte_count()) as u32;
+    frame.parts.insert(0, [(!length).to_be_bytes(), checksum_of(&frame)].concat().into());
     frame
 }
 
 /// Takes the bytes after the inverted length, and returns the frame without its CRC; `None` if the two do not match.
 pub(super) fn verify(mut frame: Frame) -> Option<Frame> {
-    let mut sent = [0; CHECKSUM_BYTES];
-    let mut missing = CHECKSUM_BYTES;
-    while missing > 0 {
-        let mut last = frame.parts.pop()?;
-        let tail = last.split_off(last.len().saturating_sub(missing));
-        sent[missing - tail.len()..missing].copy_from_slice(&tail);
-        missing -= tail.len();
-        frame.parts.extend((!last.is_empty()).then_some(last));
-    }
-    (checksum_of(&frame) == sent).then_some(frame)
+    let sent = frame.take(CHECKSUM_BYTES)?;
+    // The decoder would join all parts if the first one were empty.
+    frame.parts.retain(|part| !part.is_empty());
+    (checksum_of(&frame) == *sent).then_some(frame)
 }
 
 fn checksum_of(frame: &Frame) -> [u8; CHECKSUM_BYTES] {
@@ -56,6 +49,7 @@ fn checksum_of(frame: &Frame) -> [u8; CHECKSUM_BYTES] {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
