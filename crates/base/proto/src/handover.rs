@@ -1,6 +1,6 @@
-//! Passes the large requests of a streaming call to its decoder, past tonic's buffer.
+//! Passes the large requests of a call to its decoder, past tonic's buffer.
 //!
-//! That buffer never shrinks, so an idle call would keep the memory of its largest request for as long as it is open.
+//! That buffer costs a copy. It also never shrinks, so an idle streaming call would keep the memory of its largest request.
 //! Instead, the body of the call yields an empty message, for which the decoder takes the real one from here.
 //!
 //! Holds: at most one message waits here, because tonic decodes all that it has before it reads more of the body. A service
@@ -28,11 +28,12 @@ struct State {
 }
 
 impl Handover {
-    /// What the body yields for one whole message with its prefix.
+    /// What the body yields for whole messages with their prefixes. Only a single message is handed over.
     pub fn pass(&self, framed: Bytes) -> Bytes {
         let mut state = self.0.lock();
-        let bytes = framed.len() - EMPTY_MESSAGE.len();
-        if framed[0] != 0 || !(MESSAGE_BYTES_MIN..=state.message_bytes_max).contains(&bytes) {
+        let bytes = framed.len().saturating_sub(EMPTY_MESSAGE.len());
+        let is_one_plain_message = || framed[0] == 0 && framed[1..EMPTY_MESSAGE.len()] == (bytes as u32).to_be_bytes();
+        if !(MESSAGE_BYTES_MIN..=state.message_bytes_max).contains(&bytes) || !is_one_plain_message() {
             return framed;
         }
         assert!(state.message.is_none(), "the previous message has not been decoded");
@@ -80,5 +81,13 @@ mod tests {
             assert_eq!(framed.as_ptr_range().contains(&received.producer_id.as_ptr()), framed.len() > 32 * 1024);
         }
         assert_eq!(requests.message().await.unwrap_err().code(), Code::OutOfRange);
+    }
+
+    #[test]
+    fn several_messages_in_one_frame_take_the_ordinary_way() {
+        let handover = Handover::default().attach(usize::MAX);
+        let message = [&[0][..], &40_000_u32.to_be_bytes(), &vec![7; 40_000]].concat();
+        let both = Bytes::from(message.repeat(2));
+        assert_eq!((handover.pass(both.clone()), handover.take()), (both, None));
     }
 }

@@ -18,12 +18,14 @@ use std::task::{Context, Poll};
 use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Bytes, Frame};
 use parking_lot::Mutex;
 use thalweg_access::Peer;
 use thalweg_client::Client;
 use thalweg_client::internal::HomePort;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::handover::Handover;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -136,7 +138,7 @@ impl Call {
     async fn respond(&self, mut request: http::Request<Body>) -> CallResult {
         let slot = self.slots.clone().acquire_owned().await.map_err(|_| interrupted())?;
         request.extensions_mut().insert(Peer { ip: Ipv4Addr::LOCALHOST.into(), secure: true });
-        let request = request.map(|body| self.interruptible(body, None));
+        let request = without_copies(request).map(|body| self.interruptible(body, None));
         let Ok(response) = self.router.clone().oneshot(request).await;
         Ok(response.map(|body| self.interruptible(Body::new(body), Some(slot))))
     }
@@ -144,6 +146,14 @@ impl Call {
     fn interruptible(&self, messages: Body, slot: Option<OwnedSemaphorePermit>) -> Body {
         Body::new(CallBody { messages, ended: Box::pin(self.ended.clone().cancelled_owned()), _slot: slot })
     }
+}
+
+/// Lets the service use the buffers into which the client has encoded its requests. Each frame begins with a message,
+/// because no connection has cut them.
+fn without_copies(mut request: http::Request<Body>) -> http::Request<Body> {
+    let handover = Handover::default();
+    request.extensions_mut().insert(handover.clone());
+    request.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(|framed| handover.pass(framed)))))
 }
 
 /// The messages of a call in one direction. They fail when the port has ended, as they would on a closed connection.
