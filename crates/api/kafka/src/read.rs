@@ -23,7 +23,7 @@ use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
 use thalweg_proto::v1::{FindHighestTimeRequest, FindTimeRequest, PartitionRead, ReadPartitionsRequest};
 use thalweg_types::{Partition, Partitions, ShardId};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
@@ -32,6 +32,7 @@ pub(crate) use fetch::{AnswerMemory, FetchMemory, Fetcher, Software};
 
 /// How long a call tries to reach the leader of a shard. An election takes less.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time that one request may spend on the search for gaps.
 const GAP_SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -129,7 +130,7 @@ impl Session {
 
     pub(crate) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
         let catalog = self.catalog_with(request.topics.iter().map(|topic| topic.name.as_str())).await;
-        let mut topics = Vec::new();
+        let (mut topics, mut gap_time) = (Vec::new(), GAP_SEARCH_TIMEOUT);
         for asked in request.topics {
             let topic = stream_name(&asked.name).and_then(|name| {
                 // As in Kafka, a tool that shows lag needs no right to read.
@@ -145,7 +146,7 @@ impl Session {
                     match wanted.timestamp {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
                         EARLIEST | EARLIEST_LOCAL => {
-                            Ok((earliest.start(topic.partitions, partition).await? as i64, -1))
+                            Ok((earliest.start(topic.partitions, partition, &mut gap_time).await? as i64, -1))
                         }
                         HIGHEST_TIME => earliest.highest_time(partition).await,
                         LATEST_TIERED => Ok(NOT_FOUND),
@@ -172,13 +173,11 @@ pub(crate) struct Shards<'s> {
     session: &'s Session,
     stream: Arc<Stream>,
     answers: BTreeMap<ShardId, Result<OffsetRanges>>,
-    /// When the search for gaps ends, for all partitions together.
-    gap_deadline: Option<Instant>,
 }
 
 impl<'s> Shards<'s> {
     pub(crate) fn new(session: &'s Session, stream: Arc<Stream>) -> Shards<'s> {
-        Shards { session, stream, answers: BTreeMap::new(), gap_deadline: None }
+        Shards { session, stream, answers: BTreeMap::new() }
     }
 
     /// The offsets of a partition in a shard, from the position to the end. `None` if the position is the index of a batch
@@ -256,8 +255,9 @@ impl<'s> Shards<'s> {
     ///
     /// Trims and retention follow arrival times. If the clock of a parent's leader was ahead, they can remove the first
     /// records of a child while the parent keeps its last ones. The partition then starts after that gap. Otherwise a
-    /// consumer that resets its offset at the gap would return to the parent, and never get past the gap.
-    async fn start(&mut self, partitions: Partitions, partition: Partition) -> Result<u64> {
+    /// consumer that resets its offset at the gap would return to the parent, and never get past the gap. The search
+    /// for it uses up `gap_time`.
+    async fn start(&mut self, partitions: Partitions, partition: Partition, gap_time: &mut Duration) -> Result<u64> {
         let first = self.first(partition, oldest).await?;
         let stream = self.stream.clone();
         // A compacted shard takes over the records of its parents, so its first offset does not indicate a gap.
@@ -266,10 +266,12 @@ impl<'s> Shards<'s> {
         }
         let follows_records = |shard: &&Shard| shard.inherited_offset(partitions, partition) > first;
         let newest_first = Vec::from_iter(stream.shards_of_partition(partition).take_while(follows_records));
-        let deadline = *self.gap_deadline.get_or_insert(Instant::now() + GAP_SEARCH_TIMEOUT);
         for shard in newest_first {
+            let began = Instant::now();
+            let found = timeout(*gap_time, self.end_of_gap(shard, partitions, partition)).await;
+            *gap_time = gap_time.saturating_sub(began.elapsed());
             // An unavailable shard is skipped, because a start that is too low makes no consumer miss a record.
-            if let Ok(Ok(Some(start))) = timeout_at(deadline, self.end_of_gap(shard, partitions, partition)).await {
+            if let Ok(Ok(Some(start))) = found {
                 return Ok(start);
             }
         }
