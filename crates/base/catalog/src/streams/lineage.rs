@@ -36,7 +36,7 @@ impl Stream {
             ShardFilter::AtTrimHorizon => shard.was_open_at(horizon),
             ShardFilter::AtTimestamp(time) => shard.was_open_at(time.max(horizon)),
             ShardFilter::FromTrimHorizon => shard.may_have_records_since(horizon),
-            ShardFilter::FromTimestamp(time) => shard.closed_at().is_none_or(|closed| closed >= time.max(horizon)),
+            ShardFilter::FromTimestamp(time) => shard.was_open_since(time) && shard.may_have_records_since(horizon),
             ShardFilter::AfterShardId(id) => shard.id > id && shard.may_have_records_since(horizon),
         };
         self.visible_shards().filter(wanted).collect()

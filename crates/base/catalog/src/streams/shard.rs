@@ -139,11 +139,15 @@ impl Shard {
         self.is_visible() && self.opened_at <= time && self.closed_at().is_none_or(|closed| closed > time)
     }
 
+    /// Whether it is open, or was closed at `time` or later.
+    pub(crate) fn was_open_since(&self, time: UnixMillis) -> bool {
+        self.closed_at().is_none_or(|closed| closed >= time)
+    }
+
     /// Whether it may have a record that arrived at `time` or later. The controller's clock has given the time of closing,
     /// and the clock of the shard's leader may have been ahead of it.
     pub(crate) fn may_have_records_since(&self, time: UnixMillis) -> bool {
         let last = self.ending().filter(|ending| *ending != SequenceNumber::shard_end(self.created_at, self.id));
-        self.closed_at().is_none_or(|closed| closed >= time)
-            || last.is_some_and(|last| last.record_secs() >= time.secs())
+        self.was_open_since(time) || last.is_some_and(|last| last.record_secs() >= time.secs())
     }
 }

@@ -77,10 +77,11 @@ fn a_shard_stays_listed_while_it_has_a_record_from_a_clock_that_was_ahead() {
     let mut catalog = cluster_with_stream(1);
     // The parent's last record has arrived 77 seconds after this.
     reshard_now(&mut catalog, split(0), at_hour(0));
-    let listed_after =
-        |secs: u64| listed(&catalog, ShardFilter::FromTrimHorizon, UnixMillis(at_hour(24).0 + secs * 1_000));
-    assert_eq!(listed_after(77), [0, 1, 2]);
-    assert_eq!(listed_after(78), [1, 2]);
+    for filter in [ShardFilter::FromTrimHorizon, ShardFilter::FromTimestamp(UnixMillis(0))] {
+        let listed_after = |secs: u64| listed(&catalog, filter, UnixMillis(at_hour(24).0 + secs * 1_000));
+        assert_eq!(listed_after(77), [0, 1, 2]);
+        assert_eq!(listed_after(78), [1, 2]);
+    }
 }
 
 #[test]
