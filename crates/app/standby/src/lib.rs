@@ -29,7 +29,7 @@ use thalweg_client::Client;
 use thalweg_memory::Share;
 use thalweg_node_handles::NodeHandles;
 use thalweg_ownership::{Owner, OwnershipError};
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{Backoff, NodeId};
 
 /// The time limit of each call to the cluster.
@@ -130,6 +130,20 @@ impl From<OwnershipError> for Failure {
 
 impl From<WireError> for Failure {
     fn from(error: WireError) -> Failure {
-        Failure::new(TroubleCause::Cluster, error.message)
+        // Waiting does not make room in the catalog, so a promotion has to ask the operator.
+        let is_full = error.reason == Reason::LimitExceeded;
+        Failure::new(if is_full { TroubleCause::Incomplete } else { TroubleCause::Cluster }, error.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_catalog_is_not_reported_as_an_outage() {
+        let cause = |reason| Failure::from(WireError::new(reason, "refused")).of("stream orders").0.cause;
+        assert_eq!(cause(Reason::LimitExceeded), TroubleCause::Incomplete);
+        assert_eq!(cause(Reason::Unavailable), TroubleCause::Cluster);
     }
 }

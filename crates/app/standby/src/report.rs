@@ -125,7 +125,7 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
         ),
         TroubleCause::Incomplete => (
             "it cannot load some of the records in the backups",
-            "make the backups readable, or accept the loss with `thalweg standby open --force`",
+            "remove the cause that the error names, or accept the loss with `thalweg standby open --force`",
         ),
     }
 }
