@@ -458,13 +458,12 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
 pub(super) async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
-    match fence(node, &missing.to_string(), &[known]).await {
-        Ok(()) => {
-            node.groups.close_all().await;
-            node.restart.send_replace(true);
-        }
-        Err(Refused(reason)) => error!(reason, "this node has to be restarted"),
+    // A running replica could lift an earlier fence, and would remove the new one with it.
+    node.groups.close_all().await;
+    if let Err(Refused(reason)) = fence(node, &missing.to_string(), &[known]).await {
+        error!(reason, "restarting in order to try again");
     }
+    node.restart.send_replace(true);
 }
 
 #[cfg(test)]
