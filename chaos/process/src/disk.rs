@@ -15,6 +15,8 @@ use thalweg_sandbox::{FileSystem, Volume};
 
 use crate::tools::{aside, run, run_aside};
 
+/// How often a disk is measured and filled before the fault fails.
+const FILL_ATTEMPTS: u32 = 5;
 /// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 /// Name of the directory whose empty files use up the inodes.
@@ -78,6 +80,17 @@ impl Disk {
 
     /// Fills the disk except for `left_kib` KiB.
     pub(crate) async fn fill(&self, left_kib: u64) -> anyhow::Result<()> {
+        // The node may use some of the space after it was measured.
+        for _ in 1..FILL_ATTEMPTS {
+            if self.add_ballast(left_kib).await.is_ok() {
+                return Ok(());
+            }
+            self.empty()?;
+        }
+        self.add_ballast(left_kib).await
+    }
+
+    async fn add_ballast(&self, left_kib: u64) -> anyhow::Result<()> {
         let free: u64 = self.0.find("AVAIL")?.parse().context("findmnt tells bytes")?;
         let bytes = free.saturating_sub(left_kib * 1024);
         run_aside(format!("fallocate -l {} {}", bytes.max(1), self.ballast().display())).await.map(drop)
