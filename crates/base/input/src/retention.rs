@@ -25,8 +25,9 @@ pub fn parse(given: &str) -> Result<u32, String> {
     if is_unlimited(given) {
         return Ok(RETENTION_HOURS_UNLIMITED);
     }
-    let is_number = given.bytes().all(|byte| byte.is_ascii_digit()) && !given.is_empty();
-    let with_unit = if is_number { format!("{given}h") } else { given.to_owned() };
+    let trimmed = given.trim();
+    let is_number = trimmed.bytes().all(|byte| byte.is_ascii_digit()) && !trimmed.is_empty();
+    let with_unit = if is_number { format!("{trimmed}h") } else { given.to_owned() };
     let retention = duration::parse(&with_unit).map_err(|error| error.to_string())?;
     if !retention.as_nanos().is_multiple_of(HOUR.as_nanos()) {
         return Err(format!("`{given}` is not a whole number of hours; use a value such as 48h or 7d"));
@@ -63,6 +64,13 @@ mod tests {
             ("-1", RETENTION_HOURS_UNLIMITED),
         ] {
             assert_eq!(parse(given), Ok(hours), "{given}");
+        }
+    }
+
+    #[test]
+    fn spaces_around_a_retention_are_ignored() {
+        for (given, hours) in [(" 48h ", 48), (" unlimited ", RETENTION_HOURS_UNLIMITED), (" 48 ", 48), ("48\n", 48)] {
+            assert_eq!(parse(given), Ok(hours), "{given:?}");
         }
     }
 
