@@ -91,8 +91,9 @@ impl Disk for RealDisk {
 
 /// A file system without a fixed number of inodes reports none at all.
 fn lacks_inodes(stat: &StatVfs) -> bool {
-    /// Enough for a segment and for one flush of the record store.
-    const INODES_MIN: u64 = 16;
+    /// A segment and one flush of the record store need 16. XFS allocates inodes in chunks of 64 or 128, and counts the
+    /// last, incomplete chunk as free although it cannot use it.
+    const INODES_MIN: u64 = 16 + 128;
     stat.f_files > 0 && stat.f_favail < INODES_MIN
 }
 
