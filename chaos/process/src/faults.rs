@@ -72,7 +72,7 @@ kinds! {
     OneWayLink "one-way-link" "one link between two nodes delivers frames in one direction only";
     ZoneCut "zone-cut" "two zones do not reach each other, but reach the third";
     Flapping "flapping" "a node vanishes three times, and must wait longer for its leaders each time";
-    ThinLink "thin-link" "a node has 10 Mbit/s in total";
+    ThinLink "thin-link" "a node has 10 Mbit/s in total to its peers";
     SmallMtu "small-mtu" "the large frames that one node sends to its peers are lost";
     FarNode "far-node" "a round trip between one node and its peers takes 200 ms";
     Loss "loss" "1 to 30 % of frames are lost";

@@ -116,8 +116,7 @@ fn apply_cut(kind: FaultKind, arena: &Arena, switch: &Switch, nodes: &[NodeId], 
                 backlog_max: Some(THIN_BACKLOG),
                 ..LinkRules::default()
             };
-            let others = nodes[1..].iter().copied().map(port).chain([CLIENTS]);
-            others.for_each(|other| switch.set_both(port(nodes[0]), other, thin));
+            nodes[1..].iter().for_each(|other| switch.set_both(port(nodes[0]), port(*other), thin));
             Some(named(&nodes[..1]))
         }
         FaultKind::SmallMtu => {

@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 
 const RECORD_BYTES: usize = 64 * 1024;
 const RECORDS_PER_MIB: u32 = 16;
+const CROWD_PRODUCERS: usize = 6;
 
 /// An amount of data, which is spread evenly over some shards.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +29,8 @@ pub(crate) enum Shards {
     One,
     /// Those that the node with the fault leads at the start.
     OfVictim,
+    /// Those too, each from several producers. A single producer has so little in flight that its commits stay quick.
+    CrowdedAtVictim,
 }
 
 pub(crate) fn stream() -> StreamName {
@@ -54,6 +57,10 @@ impl Ballast {
             Shards::All => {}
             Shards::One => shards.truncate(1),
             Shards::OfVictim => shards.retain(|shard| shard.leader == victim),
+            Shards::CrowdedAtVictim => {
+                shards.retain(|shard| shard.leader == victim);
+                shards = vec![shards; CROWD_PRODUCERS].concat();
+            }
         }
         anyhow::ensure!(!shards.is_empty(), "the node leads no shard of the ballast");
         let count = shards.len() as u32;

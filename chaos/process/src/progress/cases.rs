@@ -17,8 +17,8 @@ const FAILOVER: Duration = Duration::from_millis(FAILOVER_MS);
 
 /// Four times the write queue of the smallest node, and more than a segment of its log.
 const QUEUES_FULL: Ballast = Ballast { mib: 64, mib_per_second: 12, shards: Shards::OfVictim };
-/// More than a thin link carries.
-const STEADY: Ballast = Ballast { mib: u32::MAX, mib_per_second: 2, shards: Shards::All };
+/// More than a thin link carries to even one follower.
+const STEADY: Ballast = Ballast { mib: u32::MAX, mib_per_second: 2, shards: Shards::CrowdedAtVictim };
 const LARGE_FRAMES: Ballast = Ballast { mib: 2, mib_per_second: 1, shards: Shards::OfVictim };
 
 /// What a fault makes of the affected node.
