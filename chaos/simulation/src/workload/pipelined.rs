@@ -10,10 +10,11 @@ use futures::channel::mpsc;
 use rand::Rng;
 use thalweg_proto::v1::error::Reason;
 use thalweg_proto::v1::{PutRequest, PutResult};
+use thalweg_types::UnixMillis;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataValue;
 
-use super::plain::{ATTEMPT_TIMEOUT, GIVE_UP_AFTER, Requests, connect, note_results};
+use super::plain::{ATTEMPT_TIMEOUT, Requests, connect, is_given_up, note_results};
 use super::recorder::Sent;
 use crate::world::{Phase, World};
 
@@ -24,7 +25,7 @@ const BREAK_CHANCE: f64 = 0.03;
 struct Pending {
     request: PutRequest,
     sent: Vec<Sent>,
-    since: Instant,
+    since: UnixMillis,
     results: Vec<PutResult>,
 }
 
@@ -54,8 +55,7 @@ pub(super) async fn produce(world: Arc<World>, number: u32) {
     let mut in_flight = InFlight::new();
     while let Err(error) = call(&world, &mut requests, &mut in_flight).await.map_err(|error| error.to_string()) {
         world.trace(format_args!("pipelined {number}: {error}"));
-        while let Some(oldest) = in_flight.first_entry().filter(|oldest| oldest.get().since.elapsed() >= GIVE_UP_AFTER)
-        {
+        while let Some(oldest) = in_flight.first_entry().filter(|oldest| is_given_up(&world, oldest.get().since)) {
             let Pending { sent, results, .. } = oldest.remove();
             note_results(&world, sent, &results);
         }
@@ -84,7 +84,8 @@ async fn call(world: &World, requests: &mut Requests, in_flight: &mut InFlight) 
             biased;
             () = sleep_until(send_at), if is_loaded && !is_full => {
                 let (request, sent) = requests.draw();
-                let pending = Pending { request: request.clone(), sent, since: Instant::now(), results: Vec::new() };
+                let since = world.time.calendar();
+                let pending = Pending { request: request.clone(), sent, since, results: Vec::new() };
                 in_flight.insert(request.number, pending);
                 sender.unbounded_send(request)?;
                 if in_flight.len() as u64 == IN_FLIGHT_MAX {

@@ -9,7 +9,8 @@ use rand::{Rng, SeedableRng};
 use thalweg_client::{ProduceError, RecordPosition, ShardId};
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::{PutRecord, PutRequest, PutResult};
-use tokio::time::{Instant, sleep, timeout};
+use thalweg_types::UnixMillis;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
 use super::producers::{Records, note};
@@ -25,7 +26,12 @@ const RECORDS_MAX: usize = 12;
 /// How long one node may take to answer.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After this time, records that are not written count as failed.
-pub(super) const GIVE_UP_AFTER: Duration = Duration::from_secs(15);
+const GIVE_UP_AFTER_MS: u64 = 15_000;
+
+/// It follows the calendar, because nodes recognise a retry only for ten minutes, and a day may pass while they are off.
+pub(super) fn is_given_up(world: &World, began: UnixMillis) -> bool {
+    world.time.calendar().0 >= began.0 + GIVE_UP_AFTER_MS
+}
 
 /// Draws the requests of one producer.
 pub(super) struct Requests {
@@ -84,8 +90,8 @@ pub(super) fn note_results(world: &World, sent: Vec<Sent>, results: &[PutResult]
 
 /// Sends a request until all its records are written or the time is over, and returns the last results.
 async fn put(world: &World, mut request: PutRequest, random: &mut StdRng) -> Vec<PutResult> {
-    let (began, mut last) = (Instant::now(), Vec::new());
-    while began.elapsed() < GIVE_UP_AFTER {
+    let (began, mut last) = (world.time.calendar(), Vec::new());
+    while !is_given_up(world, began) {
         let node = random.random_range(1..=world.plan.nodes);
         match timeout(ATTEMPT_TIMEOUT, put_at(world, node, request.clone())).await {
             Ok(Ok(results)) if results.iter().all(|result| result.failure.is_none()) => {
