@@ -226,14 +226,15 @@ impl Machine {
     }
 
     /// What is written and will be durable after the next sync. It cannot be seen whether a vote was
-    /// written. So if the write did not include everything, the previous vote counts.
+    /// written, nor a trim. So if the write did not include everything, the previous vote counts, and a trim does not.
     pub fn written(&self, log: &NodeLog, begun: WrittenShare) -> BTreeMap<GroupId, Durable> {
         let mut queued = self.queued(log);
         let before = self.durable.lock();
         for (group, durable) in &mut queued {
             let Some(log) = log.known_group(*group).filter(|_| begun != WrittenShare::All) else { continue };
-            let vote = before.get(group).and_then(|before| before.vote);
-            *durable = Durable { last: log.last_written(), vote };
+            let before = before.get(group).cloned().unwrap_or_default();
+            let last = log.last_written();
+            *durable = if last.is_some() && last == log.state().trimmed { before } else { Durable { last, ..before } };
         }
         queued
     }
