@@ -69,6 +69,8 @@ impl Batch {
 pub(super) async fn produce(mut actor: Actor, partition: Partition) {
     let (mut marks, mut sequence) = (Marks::new(actor.number), 0);
     let mut waiting = VecDeque::new();
+    // Whether the last acknowledged batch was retried for longer than the retention.
+    let mut follows_expired = false;
     while actor.is_loading() || !waiting.is_empty() {
         actor.pause().await;
         let in_flight = if actor.is_loading() { actor.random.random_range(1..=IN_FLIGHT_MAX) } else { 0 };
@@ -92,6 +94,7 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
             }
             while let Some(batch) = waiting.front() {
                 shared.acknowledge(partition, connection.produced().await?, &batch.marks, batch.attempts > 1);
+                follows_expired = shared.ledger(partition.stream).may_have_expired(&batch.marks[0]);
                 waiting.pop_front();
             }
             Ok(())
@@ -100,7 +103,7 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
         if actor.call("produce", sending).await == Err(Failure::OUT_OF_ORDER) {
             let (writer, Batch { sequence, marks, .. }) = (actor.number, &waiting[0]);
             // No shard has to remember a batch for longer than its retention, and no real producer retries that long.
-            if !shared.ledger(partition.stream).may_have_expired(&marks[0]) {
+            if !follows_expired && !shared.ledger(partition.stream).may_have_expired(&marks[0]) {
                 shared.violated(format!("{partition:?} refuses batch {sequence} of {writer} as out of order"));
             }
             return;
