@@ -10,7 +10,7 @@ use thalweg_types::GroupId;
 use tokio::time::{sleep, timeout};
 
 use super::finale::{self, SERVES_WITHIN};
-use super::{client, stream};
+use super::{APP, client_of, stream};
 use crate::world::{Lasting, World};
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -21,8 +21,11 @@ const WRITER: u32 = 1_500_000;
 pub(super) async fn check(world: Arc<World>) {
     let Some(fault) = world.plan.lasting_fault else { return };
     let _ = world.lasting.subscribe().wait_for(|lasting| *lasting == Lasting::Active).await.is_ok();
+    // All first nodes but the faulty one may have been replaced.
+    let running = world.machines.iter().filter(|machine| machine.id.0 <= world.plan.nodes || machine.view().is_some());
+    let client = client_of(&world, APP, running.map(|machine| machine.name.clone()), 950);
     let mut step = "";
-    match timeout(SERVES_WITHIN, use_cluster(&world, &client(&world, 950), &mut step)).await {
+    match timeout(SERVES_WITHIN, use_cluster(&world, &client, &mut step)).await {
         Ok(()) => world.cover(format!("lasting fault: served despite {}", fault.kind)),
         Err(_) => {
             let detail =
