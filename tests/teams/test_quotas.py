@@ -4,6 +4,8 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import accumulate
+from statistics import linear_regression
 from threading import Event
 
 import pytest
@@ -49,8 +51,10 @@ def cluster(tmp_path_factory):
 
 
 def part_of_rate(steps, start, seconds):
-    records = sum(records for at, records in steps if start <= at < start + seconds)
-    return round(records * RECORD_BYTES / seconds / RATE, 3)
+    """The slope of the records over time. A plain count would depend on whether a large batch just fits the period."""
+    times, records = zip(*sorted(step for step in steps if step[1] and start <= step[0] < start + seconds), strict=True)
+    assert times[-1] - times[0] > seconds / 2, "the clients were stalled"
+    return round(linear_regression(times, list(accumulate(records))).slope * RECORD_BYTES / RATE, 3)
 
 
 def assert_rates_hold(cluster, run, nodes):
