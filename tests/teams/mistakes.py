@@ -99,7 +99,7 @@ def kafka_flood(team):
             producer.poll(PAUSE_SECONDS)
 
 
-@clients(12)
+@clients(36)
 def kafka_slow_consumers(team):
     consumer = Kafka(team.address, team.key)
     consumer.fetch(team.stream, 50 << 20)

@@ -128,7 +128,9 @@ def test_a_team_suffers_alone_from_its_mistake(node, undisturbed, mistake):
     node.run("quota", "set", "team-a", "--access-key", "team-a", "--write-rate", rate, "--read-rate", rate)
     command = [sys.executable, mistakes.__file__, mistake, team_a.name, team_a.address, str(team_a.stream_id)]
     with subprocess.Popen(command, stdin=subprocess.PIPE):
-        await_status(node, r"team-a.*(is throttling|fair share)")
+        # Slow Kafka consumers get small answers, so they fill no pool, and `status` shows only their traffic.
+        is_harmless = mistake == "kafka_slow_consumers"
+        await_status(node, r"team-a.*reads [\d.]+ MiB/s" if is_harmless else r"team-a.*(is throttling|fair share)")
         assert_works_as_usual(node, team_b, undisturbed)
         assert "team-b`" not in node.status()
 
