@@ -19,7 +19,7 @@ use std::io;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -105,6 +105,7 @@ impl RaftGroups {
         if let Some(open) = self.get(id) {
             return Ok(open);
         }
+        self.0.finish_closing(id).await;
         let node = &self.0.node;
         let log = node.log.group(id);
         if log.is_ending() {
@@ -170,15 +171,13 @@ impl RaftGroups {
         self.0.get(id)
     }
 
-    /// Stops a group; its data stays.
+    /// Stops a group; its data stays. Returns only once the group has stopped, even if another call has begun that.
     pub async fn close(&self, id: GroupId) {
-        let Some(group) = self.0.remove(id) else { return };
-        self.0.node.awake.lock().remove(&id);
-        group.set_fitness(Fitness::Fit);
-        group.replica().core.is_closing.store(true, Release);
-        group.replica().tasks.lock().drain(..).for_each(|task| task.abort());
-        group.replica().repairer.close();
-        group.replica().shut_down().await;
+        if let Some(group) = self.0.begin_closing(id) {
+            self.0.node.awake.lock().remove(&id);
+            group.set_fitness(Fitness::Fit);
+        }
+        self.0.finish_closing(id).await;
     }
 
     /// Stops a group and deletes its data.
@@ -196,8 +195,7 @@ impl RaftGroups {
 
     /// Stops all groups at the same time.
     pub async fn close_all(&self) {
-        let closing = self.0.all().into_iter().map(|group| self.close(group.id()));
-        futures::future::join_all(closing).await;
+        futures::future::join_all(self.0.open_or_closing().into_iter().map(|id| self.close(id))).await;
     }
 
     /// Sets the address at which a node is reached.

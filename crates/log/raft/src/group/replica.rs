@@ -1,7 +1,7 @@
 //! The replica that this node has of a group, one part for each responsibility.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_storage::GroupLog;
@@ -112,8 +112,11 @@ impl GroupReplica {
         })
     }
 
-    /// Stops openraft, so that it changes the log no more.
+    /// Stops its tasks and openraft, so that nothing changes the log any more. It may be called again.
     pub(crate) async fn shut_down(&self) {
+        self.core.is_closing.store(true, Ordering::Release);
+        self.tasks.lock().drain(..).for_each(|task| task.abort());
+        self.repairer.close();
         let _ = self.core.raft().shutdown().await;
         self.applier.close().await;
     }

@@ -15,6 +15,8 @@ use crate::Group;
 pub(crate) struct Registry {
     pub(crate) node: Arc<NodeContext>,
     groups: RwLock<BTreeMap<GroupId, Group>>,
+    /// Groups that are no longer open, but may still change their logs.
+    closing: Mutex<BTreeMap<GroupId, Group>>,
     /// Groups that other nodes have asked for before they were open here.
     pub(super) awaited: Mutex<BTreeMap<GroupId, Arc<Notify>>>,
     /// Held while a group is entered, so that it is not entered twice.
@@ -23,7 +25,13 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(super) fn new(node: Arc<NodeContext>) -> Registry {
-        Registry { node, groups: RwLock::default(), awaited: Mutex::default(), opening: tokio::sync::Mutex::new(()) }
+        Registry {
+            node,
+            groups: RwLock::default(),
+            closing: Mutex::default(),
+            awaited: Mutex::default(),
+            opening: tokio::sync::Mutex::new(()),
+        }
     }
 
     pub(crate) fn get(&self, id: GroupId) -> Option<Group> {
@@ -43,8 +51,27 @@ impl Registry {
         }
     }
 
-    pub(super) fn remove(&self, id: GroupId) -> Option<Group> {
-        self.groups.write().remove(&id)
+    pub(super) fn open_or_closing(&self) -> Vec<GroupId> {
+        let open = self.groups.read();
+        open.keys().chain(self.closing.lock().keys()).copied().collect()
+    }
+
+    /// Returns the group if it was open.
+    pub(super) fn begin_closing(&self, id: GroupId) -> Option<Group> {
+        let mut open = self.groups.write();
+        let group = open.remove(&id)?;
+        self.closing.lock().insert(id, group.clone());
+        Some(group)
+    }
+
+    /// Stops the group if it is closing. Several callers may do that at once, and any of them may be cancelled.
+    pub(super) async fn finish_closing(&self, id: GroupId) {
+        let Some(group) = self.closing.lock().get(&id).cloned() else { return };
+        group.replica().shut_down().await;
+        let mut closing = self.closing.lock();
+        if closing.get(&id).is_some_and(|entered| Arc::ptr_eq(entered.replica(), group.replica())) {
+            closing.remove(&id);
+        }
     }
 
     /// An open group. Waits up to `timeout` for it, because nodes open the replicas of a new group at

@@ -1,10 +1,13 @@
 //! The order in which entries and snapshots reach the state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
+use tokio::time::timeout;
 
 use super::*;
+use crate::GroupOptions;
 use crate::adapter::codec::{Members, Vote, log_id};
 use crate::testing::{EmptyMachine, OTHERS, first_member};
 use crate::transport::{AppendResult, Reply, Request};
@@ -50,10 +53,26 @@ async fn a_late_snapshot_does_not_bring_a_deleted_group_back() {
     let meta = SnapshotMeta { last_log_id: Some(log_id(4, 9)), last_membership: StoredMembers::default() };
     let running = applier.begin_step().unwrap();
     let mut destroying = std::pin::pin!(groups.destroy(group.id()));
-    assert!(tokio::time::timeout(std::time::Duration::from_secs(60), &mut destroying).await.is_err());
+    assert!(timeout(Duration::from_secs(60), &mut destroying).await.is_err());
     drop(running);
     destroying.await.unwrap();
 
     assert!(applier.install_snapshot_and_trim(&meta, Bytes::new()).await.is_err());
     assert!(!groups.holds(group.id()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_still_closing_is_neither_deleted_nor_opened_again() {
+    let (groups, group) = first_member().await;
+    let (id, long) = (group.id(), Duration::from_secs(60));
+    let running = group.replica().applier.begin_step().unwrap();
+    assert!(timeout(long, groups.close(id)).await.is_err());
+
+    assert!(timeout(long, groups.close_all()).await.is_err());
+    assert!(timeout(long, groups.destroy(id)).await.is_err());
+    let options = GroupOptions { initial_members: [groups.node_id()].into(), preferred_leader: None, sync: true };
+    let mut opening = groups.open(id, options, Box::new(EmptyMachine));
+    assert!(timeout(long, &mut opening).await.is_err());
+    drop(running);
+    opening.await.unwrap();
 }
