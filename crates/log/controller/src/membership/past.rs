@@ -70,8 +70,11 @@ pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
 /// As [`missing`], if the present run has handled no request of the other node yet. That node may have noted this run from a
 /// refused connection, but it has its block from an earlier one.
 pub(crate) fn missing_before_contact(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
-    let ended_at = runs.iter().map(|own| own.from_block).max().filter(|ended_at| *ended_at < known.durable_block);
-    missing(runs, known).or(ended_at.map(|ended_at| Missing::Blocks { ended_at, known: known.durable_block }))
+    let ended_at = runs.last().map(|own| own.from_block).filter(|ended_at| *ended_at < known.durable_block);
+    let blocks = ended_at.map(|ended_at| Missing::Blocks { ended_at, known: known.durable_block });
+    // `account_for` enters exactly this block. A higher one proves nothing, because the log numbers its blocks again.
+    let is_accounted_for = runs.iter().any(|own| own.from_block == known.durable_block);
+    missing(runs, known).or(blocks).filter(|missing| matches!(missing, Missing::Run(_)) || !is_accounted_for)
 }
 
 /// Notes that the replicas have been fenced for what is missing according to `known`.
@@ -129,7 +132,18 @@ mod tests {
         assert_eq!(missing_before_contact(&list, &later), Some(Missing::Blocks { ended_at: 90, known: 99 }));
         account_for(&mut list, &later);
         begin(&mut list, OwnRun { starts: 7, token: 70, from_block: 91 });
-        assert_eq!(missing_before_contact(&list, &later), None, "the replicas are fenced already");
+        for known in [later, known(7, 70, 99)] {
+            assert_eq!(missing_before_contact(&list, &known), None, "the replicas are fenced already");
+        }
+    }
+
+    #[test]
+    fn an_earlier_loss_of_many_blocks_does_not_hide_a_later_one() {
+        let mut list = runs(&[(5, 50, 70), (6, 60, 90)]);
+        account_for(&mut list, &known(5, 50, 1_000_000));
+        begin(&mut list, OwnRun { starts: 7, token: 70, from_block: 2_000 });
+        let missing = missing_before_contact(&list, &known(7, 70, 5_000));
+        assert_eq!(missing, Some(Missing::Blocks { ended_at: 2_000, known: 5_000 }));
     }
 
     proptest! {
