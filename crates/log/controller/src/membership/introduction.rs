@@ -457,13 +457,18 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 }
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
-pub(super) async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
-    // A running replica could lift an earlier fence, and would remove the new one with it.
-    node.groups.close_all().await;
-    if let Err(Refused(reason)) = fence(node, &missing.to_string(), &[known]).await {
-        error!(reason, "restarting in order to try again");
-    }
-    node.restart.send_replace(true);
+pub(super) async fn fence_and_restart(node: &Arc<Node>, missing: Missing, known: PeerRecord) {
+    let node = node.clone();
+    // It has its own task, because a request that times out must not leave the replicas closed and without a fence.
+    let fencing = tokio::spawn(async move {
+        // A running replica could lift an earlier fence, and would remove the new one with it.
+        node.groups.close_all().await;
+        if let Err(Refused(reason)) = fence(&node, &missing.to_string(), &[known]).await {
+            error!(reason, "restarting in order to try again");
+        }
+        node.restart.send_replace(true);
+    });
+    let _ = fencing.await;
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ impl ControllerPeerService for PeerService {
     async fn adopt(&self, request: Request<AdoptRequest>) -> Result<Response<AdoptResponse>, Status> {
         let request = request.into_inner();
         let answer = recovery::answer(&self.node, &request);
-        // The caller's timeout must not interrupt the fencing of this node.
+        // This makes a request to the caller, which the response need not wait for.
         tokio::spawn(newcomers::meet(self.node.clone(), request));
         Ok(Response::new(answer))
     }
