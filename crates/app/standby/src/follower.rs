@@ -230,9 +230,7 @@ impl Follower<'_> {
         let is_stranded = catalog.standby_streams().any(|(source, _)| catalog.stranded_shards(source).next().is_some());
         match unread {
             _ if self.task.is_forced => {}
-            Some(failure) if matches!(failure.0.cause, TroubleCause::Cluster | TroubleCause::Incomplete) => {
-                return Err(failure);
-            }
+            Some(failure) if failure.prevents_opening() => return Err(failure),
             Some(failure) if !is_complete => return Err(incomplete(&failure)),
             // It has to wait for the storage anyway, which may have a newer backup.
             Some(failure) if is_stranded && failure.0.cause == TroubleCause::Storage => {

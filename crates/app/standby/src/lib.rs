@@ -99,6 +99,11 @@ impl Failure {
     fn of(self, what: impl std::fmt::Display) -> Failure {
         Failure::new(self.0.cause, format!("{what}: {}", self.0.text))
     }
+
+    /// Whether a promotion needs `--force` to go on, even if an earlier backup is loaded completely.
+    fn prevents_opening(&self) -> bool {
+        matches!(self.0.cause, TroubleCause::Cluster | TroubleCause::Incomplete)
+    }
 }
 
 impl From<BackupError> for Failure {

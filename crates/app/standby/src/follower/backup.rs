@@ -76,8 +76,8 @@ impl Follower<'_> {
         }
         self.load_resources(&backup.resources).await?;
         self.load_quotas(&backup.quotas).await?;
-        if let Some((name, failure)) = failed.into_iter().next() {
-            return Err(failure.of(format_args!("stream {name}")));
+        if let Some(failure) = decisive(failed) {
+            return Err(failure);
         }
         if !is_recorded {
             stale::as_failure(&stale)?;
@@ -281,6 +281,12 @@ impl Follower<'_> {
     }
 }
 
+/// The failure that a load reports: the first that prevents an opening, or else the first.
+fn decisive(failed: Vec<(StreamName, Failure)>) -> Option<Failure> {
+    let (name, failure) = failed.into_iter().min_by_key(|(_, failure)| !failure.prevents_opening())?;
+    Some(failure.of(format_args!("stream {name}")))
+}
+
 /// Schemas follow the source. Connections and functions are only created, because each site may need its own addresses and
 /// secrets in them.
 fn resource_change(resource: &JobResource, catalog: &Catalog) -> Option<CatalogOperation> {
@@ -291,4 +297,22 @@ fn resource_change(resource: &JobResource, catalog: &Catalog) -> Option<CatalogO
         return differs.then(|| CatalogOperation::PutSchema { schema: Box::new(schema.clone()) });
     }
     resource.clone().restored_in(catalog)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_stream_does_not_hide_one_that_prevents_an_opening() {
+        let reported = |causes: [TroubleCause; 3]| {
+            let names = ["a", "b", "c"].map(|name| name.parse::<StreamName>().unwrap());
+            let failed = names.into_iter().zip(causes.map(|cause| Failure::new(cause, "failed")));
+            decisive(failed.collect()).unwrap().0.text
+        };
+        let damaged = TroubleCause::Damaged;
+        assert_eq!(reported([damaged; 3]), "stream a: failed");
+        assert_eq!(reported([damaged, TroubleCause::Incomplete, TroubleCause::Cluster]), "stream b: failed");
+        assert_eq!(reported([damaged, damaged, TroubleCause::Cluster]), "stream c: failed");
+    }
 }
