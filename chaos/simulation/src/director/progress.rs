@@ -57,13 +57,19 @@ impl Director {
             violated("steady leaders", format!("elections in {elections:?}, although all nodes have the fault"));
         }
         if progress::requires_hand_over(fault.kind) && is_alone && lasted_ms > RECOVERY_MS {
-            // The controller needs no encryption key.
-            let is_unfit = |group| group != GroupId::CONTROLLER || fault.kind != FaultKind::OldKeyFile;
+            let is_unfit = |group| fault.kind != FaultKind::OldKeyFile || self.needs_key(group);
             let mut replicas = statuses(self.world.machine(fault.node)).into_iter();
             if let Some((group, _)) = replicas.find(|(group, status)| status.leading && is_unfit(*group)) {
                 violated("hand-over", format!("the node leads group {group}"));
             }
         }
+    }
+
+    /// The controller and the shard of the lease tables are never encrypted.
+    fn needs_key(&self, group: GroupId) -> bool {
+        let image = self.world.newest_image();
+        let shard = image.as_ref().and_then(|image| image.catalog.shard_of_group(group));
+        shard.is_some_and(|(stream, _)| !stream.name.is_internal())
     }
 
     /// Whether the probe's node is ready, and its shard and the controller have a majority of nodes that are not disabled,
