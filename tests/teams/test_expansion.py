@@ -232,9 +232,10 @@ def test_no_compressed_batch_unpacks_beyond_the_budget(bench):
     bench.assert_withstands(rows())
 
 
-def test_packed_batches_on_new_connections_do_not_keep_the_threads_from_another_team(bench):
+@pytest.mark.parametrize(("records", "headers"), [(500_000, 0), (2_000, 2_000)], ids=["many-records", "packed"])
+def test_costly_batches_on_new_connections_do_not_keep_the_threads_from_another_team(bench, records, headers):
     produce = KafkaMethod("Produce", 8)
-    request = produce.prepare(filled(produce.fields, bench.names | {"Records": kafka_batch(500_000)}))
+    request = produce.prepare(filled(produce.fields, bench.names | {"Records": kafka_batch(records, headers=headers)}))
     send = partial(produce.send, bench.team_a.address, bench.team_a.key, request)
     describe = partial(bench.team_b.aws("kinesis").describe_stream_summary, StreamName=bench.team_b.stream)
 
@@ -246,7 +247,7 @@ def test_packed_batches_on_new_connections_do_not_keep_the_threads_from_another_
     describe()
     alone, waits = seconds_of(send), []
     with ThreadPoolExecutor(AT_ONCE) as threads:
-        sent = [threads.submit(send) for _ in range(4 * AT_ONCE)]
+        sent = [threads.submit(send) for _ in range(20 * AT_ONCE)]
         while not all(it.done() for it in sent):
             waits.append(seconds_of(describe))
     print(f"\none batch takes {alone * 1e3:.0f} ms, and the other team waits {median(waits) * 1e3:.0f} ms")

@@ -17,6 +17,7 @@ use tokio::task::{block_in_place, yield_now};
 use tokio::time::Instant;
 
 use super::Session;
+use crate::produce::Round;
 use crate::wire::{ENTRIES_MAX, Request};
 
 /// The memory of an entry in the decoded request, in the answer, and in the answer's frame.
@@ -27,6 +28,8 @@ const FREE_ENTRIES_MAX: usize = 64;
 const EXPENSIVE_ENTRIES: usize = 512;
 /// The partitions of Produce and Fetch need no authorization of their own, so each costs less than a topic.
 const PARTITIONS_PER_ENTRY: usize = 8;
+/// A round is expensive from 32,768 records, which take a few milliseconds. The rounds of ordinary producers have fewer.
+const RECORDS_PER_ENTRY: usize = 64;
 /// The entries that describe the settings of a topic, or the members of a group.
 const DESCRIPTION_ENTRIES: usize = 80;
 /// The bytes of a short topic name in a subscription.
@@ -102,12 +105,14 @@ impl Session {
         }
     }
 
-    /// Where a round with compressed batches runs, given the runner that its size has earned it.
-    pub(super) fn runner_to_unpack(&mut self, usual: Runner) -> Runner {
-        if self.is_apart || !self.shares.unpacking.is_raised(Instant::now()) {
+    /// Where the batches of a round are converted, given the runner that its lists have earned it.
+    pub(super) fn runner_to_convert(&mut self, round: &Round, usual: Runner) -> Runner {
+        if self.is_apart {
             return usual;
         }
-        let runner = self.runner(EXPENSIVE_ENTRIES);
+        let may_expand = round.has_compressed_batch() && self.shares.unpacking.is_raised(Instant::now());
+        let entries = round.record_count() / RECORDS_PER_ENTRY;
+        let runner = self.runner(if may_expand { entries.max(EXPENSIVE_ENTRIES) } else { entries });
         self.is_apart = matches!(runner, Runner::Apart { .. });
         runner
     }

@@ -111,7 +111,7 @@ impl<'c, Io: AsyncRead + AsyncWrite + Unpin> Pipeline<'c, Io> {
         let messages = self.session.held.message.take();
         let mut requests = Vec::with_capacity(parsed.len());
         let (mut round, decoded) = runner.clone().run(pin!(self.session.decode_round(parsed, &mut requests))).await;
-        let runner = if round.has_compressed_batch() { self.session.runner_to_unpack(runner) } else { runner };
+        let runner = self.session.runner_to_convert(&round, runner);
         let is_sent = loop {
             let earlier = Vec::from_iter(self.pending.iter().map(|it| &it.round));
             let is_sent =

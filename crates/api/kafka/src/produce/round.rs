@@ -81,7 +81,15 @@ pub(crate) struct Round {
 
 impl Round {
     pub(crate) fn has_compressed_batch(&self) -> bool {
-        self.lanes.values().flat_map(|lane| &lane.batches).any(|(_, incoming)| incoming.batch.is_compressed())
+        self.batches().any(Batch::is_compressed)
+    }
+
+    pub(crate) fn record_count(&self) -> usize {
+        self.batches().map(|batch| batch.record_count as usize).sum()
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.lanes.values().flat_map(|lane| &lane.batches).map(|(_, incoming)| &incoming.batch)
     }
 }
 
