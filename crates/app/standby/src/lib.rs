@@ -100,7 +100,7 @@ impl Failure {
         Failure::new(self.0.cause, format!("{what}: {}", self.0.text))
     }
 
-    /// Whether a promotion needs `--force` to go on, even if an earlier backup is loaded completely.
+    /// Whether this failure blocks a promotion without `--force`, even if an earlier backup is fully loaded.
     fn prevents_opening(&self) -> bool {
         matches!(self.0.cause, TroubleCause::Cluster | TroubleCause::Incomplete)
     }
