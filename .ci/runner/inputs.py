@@ -70,7 +70,7 @@ class Inputs:
             version = (status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
             if version not in self.digests:
                 self.digests[version] = f"{status.st_mode & 0o100} {content_hash(Path(file))}"
-        except (FileNotFoundError, IsADirectoryError):
+        except FileNotFoundError, IsADirectoryError:
             return "no file"
         return self.digests[version]
 

@@ -55,7 +55,7 @@ def read(file: Path) -> dict[str, Any]:
     """Without the file, every job runs, perhaps in another order. So a damaged file counts as missing."""
     try:
         return dict(json.loads(file.read_text()))
-    except (FileNotFoundError, ValueError, TypeError):
+    except FileNotFoundError, ValueError, TypeError:
         return {}
 
 

@@ -82,9 +82,7 @@ def may_start(job: Job, running: Sequence[Job], at_once: int, load: Load) -> boo
     return sum(one.cores for one in (job, *running)) <= BUSY_MAX * CORES and load.has_room()
 
 
-def run(
-    jobs: Iterable[Job], logs: Path, at_once: int = AT_ONCE_MAX, deadline: float = math.inf
-) -> Generator[Outcome, None, None]:
+def run(jobs: Iterable[Job], logs: Path, at_once: int = AT_ONCE_MAX, deadline: float = math.inf) -> Generator[Outcome]:
     """Starts the jobs in their order, and yields them as they end.
 
     The temporary folder of an outcome exists until the caller asks for the next outcome.

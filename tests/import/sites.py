@@ -40,11 +40,11 @@ class Shell:
         key = f"[default]\naws_access_key_id = {KEY[0]}\naws_secret_access_key = {KEY[1]}\n"
         (folder / ".aws/credentials").write_text(key)
 
-    def connect(self, source_url: str, target: "Site") -> None:
+    def connect(self, source_url: str, target: Site) -> None:
         (self.folder / ".aws/config").write_text(f"[default]\nregion = {REGION}\nendpoint_url = {source_url}\n")
         self.environment["THALWEG_ENDPOINT"] = target.endpoint
 
-    def start(self, line: str, log: str = "log", **variables: str) -> "subprocess.Popen[str]":
+    def start(self, line: str, log: str = "log", **variables: str) -> subprocess.Popen[str]:
         """Starts a command. Its errors go to the file `log`, and its output to `log`.out."""
         with (self.folder / log).open("a") as errors, (self.folder / f"{log}.out").open("a") as output:
             process = subprocess.Popen(
@@ -61,7 +61,7 @@ class Shell:
     def read(self, log: str) -> str:
         return (self.folder / log).read_text()
 
-    def attempt(self, line: str, **variables: str) -> "subprocess.CompletedProcess[str]":
+    def attempt(self, line: str, **variables: str) -> subprocess.CompletedProcess[str]:
         environment = self.environment | variables
         return subprocess.run(
             ["sh", "-c", line], env=environment, input="", capture_output=True, text=True, timeout=600

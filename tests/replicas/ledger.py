@@ -21,7 +21,7 @@ class Position(NamedTuple):
     record: int
 
     @staticmethod
-    def of(sequence_number: str) -> "Position":
+    def of(sequence_number: str) -> Position:
         number = int(sequence_number)
         log_index, record = divmod((number >> 80) % 2**63, 2**20)
         return Position(shard=(number >> 4) % 2**32, log_index=log_index, record=record)

@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from ports import free_address
 from waiting import PATIENCE_SECONDS as PATIENCE_SECONDS
@@ -16,10 +16,9 @@ from waiting import wait_until
 
 BINARY = os.environ["THALWEG_BIN"]
 KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
-T = TypeVar("T")
 
 
-def eventually(condition: Callable[[], T]) -> T:
+def eventually[T](condition: Callable[[], T]) -> T:
     """`wait_until` without a description, because pytest shows the line of the caller."""
     return wait_until("the condition holds", condition)
 

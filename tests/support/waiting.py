@@ -2,14 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 # This bound only detects hangs.
 PATIENCE_SECONDS = 180
-T = TypeVar("T")
 
 
-def wait_until(
+def wait_until[T](
     what: str,
     condition: Callable[[], T],
     seconds: float = PATIENCE_SECONDS,

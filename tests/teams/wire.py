@@ -168,7 +168,7 @@ class Call(Grpc):
         try:
             events = self.receive()
         # A ProtocolError is a status that is too large for the library.
-        except (ConnectionError, ProtocolError):
+        except ConnectionError, ProtocolError:
             self.has_ended = True
             return
         for event in events:

@@ -63,7 +63,7 @@ class Writer:
             records = [{"Data": item, "PartitionKey": item.decode()} for item in data]
             try:
                 answer = clients[address].put_records(StreamName=self.stream, Records=records)
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 self.failed_calls += 1
                 continue
             for item, result in zip(data, answer["Records"], strict=True):

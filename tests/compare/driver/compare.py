@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import FrameType
-from typing import TypeVar
 
 import clients
 import delivery
@@ -50,7 +49,6 @@ SETTLE_SECONDS = 1
 # The first round fills caches and files, and is not counted.
 WARM_UP_SECONDS = 2
 
-AnyInstalled = TypeVar("AnyInstalled", bound=Installed)
 # Takes a system, the run, the number of the round, and seconds.
 Measure = Callable[[System, str, int, float], Turn]
 
@@ -157,7 +155,7 @@ def say(text: str) -> None:
     print(f"compare: {text}", file=sys.stderr, flush=True)
 
 
-def built(systems: Iterable[AnyInstalled]) -> Iterator[AnyInstalled]:
+def built[AnyInstalled: Installed](systems: Iterable[AnyInstalled]) -> Iterator[AnyInstalled]:
     """Those systems that can run here. Says about the others what they need."""
     for system in systems:
         if missing := system.missing():

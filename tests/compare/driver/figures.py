@@ -4,13 +4,10 @@ import json
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from statistics import median
-from typing import TypeVar
 
 BASELINE = "thalweg"
 # The client of turns in which all systems have the same one. Their processor time is that of the servers.
 SAME_CLIENT = "kafka-clients"
-
-Measured = TypeVar("Measured")
 
 
 @dataclass(frozen=True)
@@ -47,7 +44,7 @@ class Turn:
         return json.dumps(asdict(self))
 
     @staticmethod
-    def from_json(line: str) -> "Turn":
+    def from_json(line: str) -> Turn:
         """The turn of such a line."""
         fields = json.loads(line)
         for name in ("ack_ms", "end_to_end_ms"):
@@ -55,7 +52,7 @@ class Turn:
         return Turn(**fields)
 
 
-def in_order_of_round(nth: int, systems: Iterable[Measured]) -> list[Measured]:
+def in_order_of_round[Measured](nth: int, systems: Iterable[Measured]) -> list[Measured]:
     """Reverses every second round, because disk and servers are still busy with one turn when the next begins."""
     return list(systems)[:: 1 if nth % 2 else -1]
 

@@ -79,7 +79,7 @@ def measure(programs: list[str], mbit: int, options: argparse.Namespace, stack: 
     """Runs one cluster, which ends with `stack`."""
     folder = stack.enter_context(tempfile.TemporaryDirectory())
 
-    def start(node: int, node_id: int) -> "subprocess.Popen[bytes]":
+    def start(node: int, node_id: int) -> subprocess.Popen[bytes]:
         command = (
             f"ip netns exec n{node} {programs[-1 if node == 3 else 0]} server --node-id {node_id} "
             f"--data-dir {folder}/{node_id} --public-address 10.78.0.{node}:4567 --peer-address 10.78.0.{node}:4568 "

@@ -51,7 +51,7 @@ def test_counts_and_a_windowed_join_continue_on_an_empty_disk(cluster, tmp_path)
         split(streams, distinct=200)
         streams.until(lambda: all(each.committed("word-count") == each.ends() for each in (lines, orders)))
     assert has_counted()
-    eventually(lambda: all(map(has_removed, changelogs, first_changes)))
+    eventually(lambda: all(map(has_removed, changelogs, first_changes, strict=True)))
 
     write(payments, [(order, "paid") for order in ["too-early", "unknown", *ORDERS]])
     with running(tmp_path, "apache", "WordCount", cluster.servers, tmp_path / "empty") as streams:
