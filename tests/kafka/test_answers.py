@@ -92,8 +92,9 @@ def test_an_old_epoch_is_fenced_at_once_and_on_a_new_connection_to_another_node(
 
 def test_a_client_that_needs_version_12_of_fetch_reads(topic):
     topic.write(numbered(range(30)))
-    released = ["env", f"PYTHONPATH={BUILT / 'confluent-kafka-2.6.0'}"]
-    read = output([*released, *client("confluent-kafka", "read", topic.cluster.servers, topic.name, topic.name, "30")])
+    released = ["env", f"LD_LIBRARY_PATH={BUILT / 'librdkafka-2.6.0/confluent_kafka.libs'}"]
+    assert "librdkafka 2.6.0 " in output([*released, "kcat", "-V"])
+    read = output([*released, *client("kcat", "read", topic.cluster.servers, topic.name, topic.name, "30")])
     assert sorted(int(line.split("\t")[-1]) for line in read.splitlines()) == list(range(30))
 
 
