@@ -7,7 +7,7 @@
   <version>0</version>
 
   <properties>
-    <iceberg.version>1.10.1</iceberg.version>
+    <iceberg.version>1.12.0</iceberg.version>
   </properties>
 
   <dependencies>
@@ -30,7 +30,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>
