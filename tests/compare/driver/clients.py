@@ -107,7 +107,7 @@ class Python(Clients):
 
     name = "python"
     tools = ("python3",)
-    install = "Python 3.10 or later with venv: apt-get install python3-venv"
+    install = "Python 3.14 or later with venv: https://www.python.org/downloads"
     kafka = "confluent-kafka"
     versions = "requirements.txt"
 
@@ -126,7 +126,7 @@ class Go(Clients):
 
     name = "go"
     tools = ("go",)
-    install = "Go 1.26 or later: https://go.dev/dl"
+    install = "Go 1.27 or later: https://go.dev/dl"
     kafka = "github.com/twmb/franz-go"
     versions = "go.mod"
 
@@ -140,7 +140,7 @@ class Java(Clients):
 
     name = "java"
     tools = ("java", "javac", "mvn")
-    install = "a JDK of version 17 or later and Maven: apt-get install default-jdk-headless maven"
+    install = "JDK 25 or later (https://adoptium.net) and Maven 3.10 or later (https://maven.apache.org)"
     kafka = "kafka-clients"
     versions = "pom.xml"
 
@@ -161,7 +161,7 @@ class TypeScript(Clients):
 
     name = "typescript"
     tools = ("node", "npm")
-    install = "Node.js 20 or later: apt-get install nodejs npm"
+    install = "Node.js 26 or later: https://nodejs.org"
     kafka = "kafkajs"
     versions = "package.json"
 

@@ -28,7 +28,7 @@ class Program(Installed):
 
     name = "work"
     tools = ("go",)
-    install = "Go 1.26 or later: https://go.dev/dl"
+    install = "Go 1.27 or later: https://go.dev/dl"
     uses = (SOURCES.parent.parent / "clients/go",)
 
     def build_commands(self) -> list[list[str]]:

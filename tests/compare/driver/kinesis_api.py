@@ -50,7 +50,7 @@ class Program(Installed):
 
     name = "kinesis"
     tools = ("go", "kcat")
-    install = "Go 1.26 or later (https://go.dev/dl), and the package kcat"
+    install = "Go 1.27 or later (https://go.dev/dl), and the package kcat"
 
     def build_commands(self) -> list[list[str]]:
         """The test shows that the load notices wrong records."""

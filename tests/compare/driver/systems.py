@@ -337,7 +337,7 @@ class Kafka(WithLoadProgram):
 
     name = "kafka"
     tools = ("java", "javac", "mvn")
-    install = "a JDK of version 17 or later and Maven: apt-get install default-jdk-headless maven"
+    install = "JDK 25 or later (https://adoptium.net) and Maven 3.10 or later (https://maven.apache.org)"
 
     # As Kafka's own start script has it.
     JVM = ("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
@@ -410,7 +410,7 @@ class Nats(WithLoadProgram):
 
     name = "nats"
     tools = ("go",)
-    install = "Go 1.26 or later: https://go.dev/dl"
+    install = "Go 1.27 or later: https://go.dev/dl"
 
     def build_commands(self) -> list[list[str]]:
         """The server, which is a Go module, and the load."""
