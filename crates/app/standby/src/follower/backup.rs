@@ -42,7 +42,10 @@ impl LoadedStreams {
     /// Records the failure of one stream. One of the storage ends the load, because each further stream would wait too.
     fn tolerate<T>(&mut self, name: &StreamName, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
-            Err(failure) if failure.0.cause == TroubleCause::Storage => Err(failure.of(format_args!("stream {name}"))),
+            Err(failure) if failure.0.cause == TroubleCause::Storage => {
+                let earlier = decisive(std::mem::take(&mut self.failed)).filter(Failure::prevents_opening);
+                Err(earlier.unwrap_or_else(|| failure.of(format_args!("stream {name}"))))
+            }
             Err(failure) => {
                 self.failed.push((name.clone(), failure));
                 Ok(None)
@@ -314,5 +317,17 @@ mod tests {
         assert_eq!(reported([damaged; 3]), "stream a: failed");
         assert_eq!(reported([damaged, TroubleCause::Incomplete, TroubleCause::Cluster]), "stream b: failed");
         assert_eq!(reported([damaged, damaged, TroubleCause::Cluster]), "stream c: failed");
+    }
+
+    #[test]
+    fn a_failure_of_the_storage_does_not_hide_one_that_prevents_an_opening() {
+        let reported = |earlier| {
+            let (mut outcome, name) = (LoadedStreams { moves: 0, failed: Vec::new() }, "a".parse().unwrap());
+            let mut fail = |cause| outcome.tolerate::<()>(&name, Err(Failure::new(cause, "failed")));
+            assert_eq!(fail(earlier), Ok(None));
+            fail(TroubleCause::Storage).unwrap_err().0.cause
+        };
+        assert_eq!(reported(TroubleCause::Incomplete), TroubleCause::Incomplete);
+        assert_eq!(reported(TroubleCause::Damaged), TroubleCause::Storage);
     }
 }
