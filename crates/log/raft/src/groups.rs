@@ -125,10 +125,11 @@ impl RaftGroups {
         let raft = started?;
         let parts = ReplicaParts { log, applier, repairer, raft, ballots };
         let group = Group::new(GroupReplica::new(id, options, node.clone(), parts));
-        let _one_at_a_time = self.0.opening.lock().await;
-        if let Some(open) = self.get(id) {
+        let may_open = self.0.may_open.lock().await;
+        let open = self.get(id);
+        if open.is_some() || !*may_open {
             group.replica().shut_down().await;
-            return Ok(open);
+            return open.ok_or(OpenError::Stopping);
         }
         node.repairs.clear_waiting(id);
         self.0.insert(&group);
@@ -193,8 +194,9 @@ impl RaftGroups {
         self.0.node.peers.remove_all();
     }
 
-    /// Stops all groups at the same time.
+    /// Stops all groups at the same time. No group opens afterwards, not even one that was about to.
     pub async fn close_all(&self) {
+        *self.0.may_open.lock().await = false;
         futures::future::join_all(self.0.open_or_closing().into_iter().map(|id| self.close(id))).await;
     }
 
@@ -393,6 +395,16 @@ mod tests {
         assert!(waiting.await.unwrap().is_some());
         assert!(began.elapsed() < Duration::from_secs(10), "it has to learn of the group when it opens");
         assert!(groups.0.awaited.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_group_opens_after_all_were_closed() {
+        let (groups, _) = first_member().await;
+        let options = GroupOptions { initial_members: [NodeId(1)].into(), preferred_leader: None, sync: true };
+        let opening = groups.open(GroupId(2), options, Box::new(EmptyMachine));
+        groups.close_all().await;
+        assert!(matches!(opening.await, Err(OpenError::Stopping)));
+        assert!(groups.0.open_or_closing().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -17,6 +17,9 @@ pub enum OpenError {
     /// openraft refused the stored state.
     #[error("raft did not start: {0}")]
     Raft(String),
+    /// The node has closed all its groups.
+    #[error("the node is stopping")]
+    Stopping,
 }
 
 /// An entry whose bytes are damaged on this node, and why no other node has given it back.

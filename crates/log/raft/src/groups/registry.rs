@@ -19,8 +19,8 @@ pub(crate) struct Registry {
     closing: Mutex<BTreeMap<GroupId, Group>>,
     /// Groups that other nodes have asked for before they were open here.
     pub(super) awaited: Mutex<BTreeMap<GroupId, Arc<Notify>>>,
-    /// Held while a group is entered, so that it is not entered twice.
-    pub(super) opening: tokio::sync::Mutex<()>,
+    /// Whether groups may still be entered. It is held while one is, so that none is entered twice.
+    pub(super) may_open: tokio::sync::Mutex<bool>,
 }
 
 impl Registry {
@@ -30,7 +30,7 @@ impl Registry {
             groups: RwLock::default(),
             closing: Mutex::default(),
             awaited: Mutex::default(),
-            opening: tokio::sync::Mutex::new(()),
+            may_open: tokio::sync::Mutex::new(true),
         }
     }
 

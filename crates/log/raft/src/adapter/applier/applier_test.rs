@@ -68,11 +68,19 @@ async fn a_group_that_is_still_closing_is_neither_deleted_nor_opened_again() {
     let running = group.replica().applier.begin_step().unwrap();
     assert!(timeout(long, groups.close(id)).await.is_err());
 
-    assert!(timeout(long, groups.close_all()).await.is_err());
     assert!(timeout(long, groups.destroy(id)).await.is_err());
     let options = GroupOptions { initial_members: [groups.node_id()].into(), preferred_leader: None, sync: true };
     let mut opening = groups.open(id, options, Box::new(EmptyMachine));
     assert!(timeout(long, &mut opening).await.is_err());
     drop(running);
     opening.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_all_groups_waits_for_one_that_is_still_closing() {
+    let (groups, group) = first_member().await;
+    let long = Duration::from_secs(60);
+    let _running = group.replica().applier.begin_step().unwrap();
+    assert!(timeout(long, groups.close(group.id())).await.is_err());
+    assert!(timeout(long, groups.close_all()).await.is_err());
 }
