@@ -217,6 +217,29 @@ async fn an_old_disk_is_noticed_by_a_node_that_joined_after_its_snapshot() {
     check(&cluster, &written).await;
 }
 
+/// The other nodes no longer know of the loss, because they have heard from the run that learned of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_stopped_before_it_was_fenced_is_fenced_at_its_next_start() {
+    let mut cluster = cluster(3).await;
+    cluster.create_stream(&orders(), SHARDS).await.unwrap();
+    let written = write(&cluster.client(), 200).await;
+    let node = cluster.node(NodeId(2));
+    node.stop().await.unwrap();
+    let file = node.data_dir().join("identity.json");
+    let read = || serde_json::from_slice::<serde_json::Value>(&std::fs::read(&file).unwrap()).unwrap();
+    let mut identity = read();
+    let run = identity["runs"][0].clone();
+    identity["due_fence"] =
+        serde_json::json!({ "node": 2, "starts": run["starts"], "token": run["token"], "durable_block": 1_000_000 });
+    std::fs::write(&file, identity.to_string()).unwrap();
+
+    node.start().unwrap();
+    cluster.wait_ready().await.unwrap();
+    assert!(cluster.node(NodeId(2)).log().contains("older than what the node has acknowledged"));
+    assert!(read().get("due_fence").is_none());
+    check(&cluster, &written).await;
+}
+
 /// Its seeds still name the old address, as those of all nodes do.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_new_address_is_accepted_once_its_old_one_has_been_silent_for_long() {

@@ -39,6 +39,13 @@ pub struct Identity {
     /// The last runs of the directory, by which the loss of a part of it is noticed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs: Vec<OwnRun>,
+    /// What another node has revealed of this directory, until the replicas have been fenced for it. That node forgets it
+    /// as soon as it hears from the present run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due_fence: Option<KnownPeer>,
+    /// The blocks that other nodes had seen when the replicas were fenced, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fenced_blocks: Vec<u64>,
     /// The peer address at which the cluster accepted the node last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
@@ -111,6 +118,8 @@ impl Identity {
             cluster,
             starts: 0,
             runs,
+            due_fence: None,
+            fenced_blocks: Vec::new(),
             home,
             moves: Moves::default(),
             peers,

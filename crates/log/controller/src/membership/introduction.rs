@@ -213,11 +213,12 @@ async fn ask(node: &Node, address: &str, request: &IntroduceRequest) -> Option<I
     (answer.cluster_id == request.cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
 }
 
-/// Fences all replicas if another node knows a later state of this node's data.
+/// Fences all replicas if another node knows a later state of this node's data, or has revealed one to the last run.
 async fn fence_if_behind(node: &Node, answers: &Answers) -> Result<(), Refused> {
-    let runs = node.keeper.get().runs;
+    let Identity { runs, due_fence, .. } = node.keeper.get();
+    let revealed = due_fence.as_ref().map(|_| "another node has seen a later state of this data directory".to_owned());
     let mut found = answers.known.iter().filter_map(|known| missing(&runs, known));
-    let Some(missing) = found.next().or(answers.stranger.clone()) else { return Ok(()) };
+    let Some(missing) = found.next().or(answers.stranger.clone()).or(revealed) else { return Ok(()) };
     if node.place() != Place::Home {
         return Err(Refused(format!(
             "{missing}. This data directory is an older copy of node {}'s directory, and the node's address has \
@@ -225,7 +226,8 @@ async fn fence_if_behind(node: &Node, answers: &Answers) -> Result<(), Refused> 
             node.id()
         )));
     }
-    fence(node, &missing, &answers.known).await
+    let known = Vec::from_iter(answers.known.iter().copied().chain(due_fence.map(PeerRecord::from)));
+    fence(node, &missing, &known).await
 }
 
 /// As [`past::missing`], also for versions that tell no tokens.
@@ -249,7 +251,11 @@ async fn fence(node: &Node, missing: &str, known: &[PeerRecord]) -> Result<(), R
     );
     let fenced = node.groups.fence_all(node.now().0).await;
     fenced.map_err(|error| Refused(format!("cannot fence the replicas of this node: {error}")))?;
-    account_for(node, known).map_err(|error| Refused(error.to_string()))
+    let note_fence = |identity: &mut Identity| {
+        identity.due_fence = None;
+        past::note_fence(&mut identity.fenced_blocks, known);
+    };
+    account_for(node, known).and_then(|()| node.keeper.update(note_fence)).map_err(|error| Refused(error.to_string()))
 }
 
 /// Saves that what `known` tells is settled. Versions that know no runs accept only a later start than the last one, so
@@ -458,6 +464,10 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
 pub(super) async fn fence_and_restart(node: &Arc<Node>, missing: Missing, known: PeerRecord) {
+    // If this run ends before the fence is on disk, the next one writes it.
+    if let Err(error) = node.keeper.update(|identity| identity.due_fence = Some(known.into())) {
+        error!(%error, "cannot save that this node has to be fenced");
+    }
     let node = node.clone();
     // It has its own task, because a request that times out must not leave the replicas closed and without a fence.
     let fencing = tokio::spawn(async move {

@@ -13,6 +13,7 @@ use thalweg_proto::peer::{AdoptRequest, IntroduceRequest};
 use thalweg_types::{Incarnation, NodeId};
 
 use super::{introduction, past, recovery};
+use crate::identity::Identity;
 use crate::node::Node;
 
 /// This node's introduction. A node that is not at its registered address may be a copy, and has none.
@@ -29,9 +30,9 @@ pub(crate) async fn meet(node: Arc<Node>, request: AdoptRequest) {
     if !is_due() || !introduction::answers_at(&node.dialer, Some(&address), caller.token).await || !is_due() {
         return;
     }
-    let runs = node.keeper.get().runs;
+    let Identity { runs, fenced_blocks, .. } = node.keeper.get();
     let known = introduction::remembered_by(&caller, node.id());
-    match known.and_then(|known| Some((past::missing_before_contact(&runs, &known)?, known))) {
+    match known.and_then(|known| Some((past::missing_before_contact(&runs, &fenced_blocks, &known)?, known))) {
         Some((missing, known)) => introduction::fence_and_restart(&node, missing, known).await,
         None => node.groups.set_peer(NodeId(caller.node_id), address),
     }

@@ -16,6 +16,8 @@ use thalweg_raft::{PeerRecord, Run};
 
 /// How many runs a directory lists. What others know of earlier ones is ignored.
 const RUNS_MAX: usize = 64;
+/// A block that has been forgotten can only cause another fence.
+const FENCED_BLOCKS_MAX: usize = 64;
 
 /// A run of this directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,12 +71,18 @@ pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
 
 /// As [`missing`], if the present run has handled no request of the other node yet. That node may have noted this run from a
 /// refused connection, but it has its block from an earlier one.
-pub(crate) fn missing_before_contact(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
+pub(crate) fn missing_before_contact(runs: &[OwnRun], fenced_blocks: &[u64], known: &PeerRecord) -> Option<Missing> {
     let ended_at = runs.last().map(|own| own.from_block).filter(|ended_at| *ended_at < known.durable_block);
     let blocks = ended_at.map(|ended_at| Missing::Blocks { ended_at, known: known.durable_block });
-    // `account_for` enters exactly this block. A higher one proves nothing, because the log numbers its blocks again.
-    let is_accounted_for = runs.iter().any(|own| own.from_block == known.durable_block);
-    missing(runs, known).or(blocks).filter(|missing| matches!(missing, Missing::Run(_)) || !is_accounted_for)
+    // A fence for a higher block proves nothing, because the log reuses the numbers of the blocks that it has lost.
+    let is_fenced = fenced_blocks.contains(&known.durable_block);
+    missing(runs, known).or(blocks).filter(|missing| matches!(missing, Missing::Run(_)) || !is_fenced)
+}
+
+/// Adds the blocks for which the replicas have just been fenced, and forgets the earliest ones.
+pub(crate) fn note_fence(fenced_blocks: &mut Vec<u64>, known: &[PeerRecord]) {
+    fenced_blocks.extend(known.iter().map(|known| known.durable_block));
+    fenced_blocks.drain(..fenced_blocks.len().saturating_sub(FENCED_BLOCKS_MAX));
 }
 
 /// Notes that the replicas have been fenced for what is missing according to `known`.
@@ -126,15 +134,10 @@ mod tests {
 
     #[test]
     fn a_block_that_is_known_before_any_contact_is_of_an_earlier_run() {
-        let mut list = runs(&[(5, 50, 70), (6, 60, 90)]);
-        assert_eq!(missing_before_contact(&list, &known(6, 60, 90)), None);
-        let later = known(6, 60, 99);
-        assert_eq!(missing_before_contact(&list, &later), Some(Missing::Blocks { ended_at: 90, known: 99 }));
-        account_for(&mut list, &later);
-        begin(&mut list, OwnRun { starts: 7, token: 70, from_block: 91 });
-        for known in [later, known(7, 70, 99)] {
-            assert_eq!(missing_before_contact(&list, &known), None, "the replicas are fenced already");
-        }
+        let list = runs(&[(5, 50, 70), (6, 60, 90)]);
+        assert_eq!(missing_before_contact(&list, &[], &known(6, 60, 90)), None);
+        let missing = missing_before_contact(&list, &[], &known(6, 60, 99));
+        assert_eq!(missing, Some(Missing::Blocks { ended_at: 90, known: 99 }));
     }
 
     #[test]
@@ -142,11 +145,39 @@ mod tests {
         let mut list = runs(&[(5, 50, 70), (6, 60, 90)]);
         account_for(&mut list, &known(5, 50, 1_000_000));
         begin(&mut list, OwnRun { starts: 7, token: 70, from_block: 2_000 });
-        let missing = missing_before_contact(&list, &known(7, 70, 5_000));
+        let missing = missing_before_contact(&list, &[1_000_000], &known(7, 70, 5_000));
         assert_eq!(missing, Some(Missing::Blocks { ended_at: 2_000, known: 5_000 }));
     }
 
+    #[test]
+    fn a_run_that_wrote_nothing_does_not_hide_a_loss() {
+        let list = runs(&[(5, 50, 70), (6, 60, 90), (7, 70, 80)]);
+        let missing = missing_before_contact(&list, &[], &known(6, 60, 90));
+        assert_eq!(missing, Some(Missing::Blocks { ended_at: 80, known: 90 }));
+    }
+
     proptest! {
+        /// The node restarts after each fence, and a newcomer notes the new run from a refused connection.
+        #[test]
+        fn each_lost_block_that_newcomers_know_causes_exactly_one_fence(
+            ended_at in 0u64..50,
+            calls in proptest::collection::vec(40u64..60, 1..30),
+        ) {
+            let (mut list, mut fenced_blocks) = (runs(&[(1, 1, ended_at)]), Vec::new());
+            for (nth, &block) in calls.iter().enumerate() {
+                let run = *list.last().unwrap();
+                let known = known(run.starts, run.token, block);
+                let is_due = block > ended_at && !calls[..nth].contains(&block);
+                prop_assert_eq!(missing_before_contact(&list, &fenced_blocks, &known).is_some(), is_due);
+                if is_due {
+                    account_for(&mut list, &known);
+                    note_fence(&mut fenced_blocks, &[known]);
+                    let starts = list.last().unwrap().starts + 1;
+                    begin(&mut list, OwnRun { starts, token: starts, from_block: ended_at });
+                }
+            }
+        }
+
         #[test]
         fn a_loss_that_was_accounted_for_is_not_reported_again(
             list in proptest::collection::vec((1u64..9, 1u64..9, 0u64..99), 1..5),
