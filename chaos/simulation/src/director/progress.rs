@@ -69,7 +69,7 @@ impl Director {
     fn needs_key(&self, group: GroupId) -> bool {
         let image = self.world.newest_image();
         let shard = image.as_ref().and_then(|image| image.catalog.shard_of_group(group));
-        shard.is_some_and(|(stream, _)| !stream.name.is_internal())
+        group != GroupId::CONTROLLER && shard.is_none_or(|(stream, _)| !stream.name.is_internal())
     }
 
     /// Whether the probe's node is ready, and its shard and the controller have a majority of nodes that are not disabled,
