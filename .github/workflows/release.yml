@@ -42,7 +42,7 @@ jobs:
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
           gpg-private-key: ${{ secrets.GPG_PRIVATE_KEY }}
       - run: packaging/libraries dist
       - run: make crates && cp ~/.cache/thalweg/target/package/*.crate dist

@@ -18,11 +18,13 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
+      - uses: actions/setup-node@v4
+        with: {node-version: "26"}
       - uses: actions/setup-python@v5
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       # For the test tools that apt lacks.
       - uses: mamba-org/setup-micromamba@v2
       # One test is skipped with less than 16 GiB free, and a skip fails `make test-all`.
