@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use std::{env, fs};
 
 /// The version that the scripts were written for.
-const BOTOCORE: &str = "botocore==1.44.5";
+const BOTOCORE: &str = "botocore==1.45.15";
 
 /// The output of the script; `None` if botocore is not available.
 pub(crate) fn run(script: &str, input: &[u8]) -> Option<String> {
