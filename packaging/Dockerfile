@@ -1,6 +1,6 @@
 # An image of Thalweg, from a checkout: docker build -f packaging/Dockerfile -t thalweg:VERSION .
 # `make dist` makes a smaller one without Docker.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-14-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .

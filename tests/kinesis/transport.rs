@@ -34,6 +34,7 @@ pub(crate) async fn tls_to(cluster: &Cluster, protocols: &[&[u8]]) -> TlsStream<
     let mut roots = RootCertStore::empty();
     let certificate = cluster.certificate.as_ref().expect("the cluster has TLS");
     roots.add(CertificateDer::from_pem_file(certificate).expect("PEM")).expect("a certificate");
+    #[expect(deprecated, reason = "the node uses the same provider")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().expect("versions");
     let mut config = config.with_root_certificates(roots).with_no_client_auth();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use quote::ToTokens;
-use syn::{Fields, FnArg, Generics, ReturnType, Signature};
+use syn::{Fields, FnArg, Generics, Receiver, ReceiverKind, ReturnType, Signature, Type, parse_quote};
 
 use crate::sources::{Sources, split};
 
@@ -36,7 +36,7 @@ impl<'s> Printer<'s> {
     /// A function without its name and the names of its parameters.
     pub(crate) fn signature(&mut self, signature: &Signature) -> String {
         let parameters = signature.inputs.iter().map(|parameter| match parameter {
-            FnArg::Receiver(receiver) => self.print(&receiver.ty).replace("Self", "self"),
+            FnArg::Receiver(receiver) => self.print(&type_of(receiver)).replace("Self", "self"),
             FnArg::Typed(parameter) => self.print(&parameter.ty),
         });
         let parameters = parameters.collect::<Vec<_>>().join(", ");
@@ -124,4 +124,14 @@ fn leading_path(tokens: &[TokenTree]) -> Vec<String> {
         }
     }
     segments
+}
+
+/// The type of a `self` parameter, however it is written.
+fn type_of(receiver: &Receiver) -> Type {
+    match &receiver.kind {
+        ReceiverKind::Value => parse_quote!(Self),
+        ReceiverKind::Reference(_, lifetime, mutability) => parse_quote!(&#lifetime #mutability Self),
+        ReceiverKind::Typed(_, explicit) => (**explicit).clone(),
+        _ => panic!("unknown kind of `self` parameter"),
+    }
 }

@@ -123,7 +123,7 @@ fn with_defaults(printer: &mut Printer, item: &ItemStruct, lines: &[String]) -> 
     for parameter in &item.generics.params {
         let syn::GenericParam::Type(parameter) = parameter else { return None };
         let (name, default) =
-            (format!("<{}>", parameter.ident), format!("<{}>", printer.print(parameter.default.as_ref()?)));
+            (format!("<{}>", parameter.ident), format!("<{}>", printer.print(&parameter.default.as_ref()?.1)));
         lines.iter_mut().for_each(|line| *line = line.replace(&name, &default));
     }
     Some(lines.into_iter().chain([": struct".to_owned()]).collect())
@@ -220,7 +220,7 @@ fn block_lines(sources: &Sources, printer: &mut Printer, block: &ItemImpl) -> Ve
     if block.trait_.is_none() && generics.starts_with('<') && target.ends_with(&generics) {
         owners.extend(in_target.iter().map(|path| (path.clone(), String::new())));
     }
-    if let Some((_, path, _)) = &block.trait_ {
+    if let Some((path, _)) = &block.trait_ {
         let last = path.segments.last().unwrap();
         let name = format!("{}{}", last.ident, printer.print(&last.arguments));
         printer.print(path);

@@ -484,8 +484,8 @@ impl Model for Identities {
                 let has_no_gap = |id: &usize| before.folders[*id].fence != Fence::Gap;
                 let best = (side..side + 3).filter(has_no_gap).max_by_key(|id| before.end(before.folders[*id].log))?;
                 next.is_lost = before.loses(best, best);
-                for id in side..side + 3 {
-                    (next.folders[id].fence, next.folders[id].log) = (Fence::None, before.folders[best].log);
+                for folder in &mut next.folders[side..side + 3] {
+                    (folder.fence, folder.log) = (Fence::None, before.folders[best].log);
                 }
                 self.settle(&mut next, None);
             }

@@ -122,7 +122,7 @@ impl Api {
     /// All shards that ListShards returns.
     pub(crate) async fn shards(&self, name: &str) -> Vec<Value> {
         let mut listed = self.ok("ListShards", json!({ "StreamName": name })).await;
-        listed["Shards"].as_array_mut().expect("a list").drain(..).collect()
+        std::mem::take(listed["Shards"].as_array_mut().expect("a list"))
     }
 
     /// Puts one record. Returns its shard and sequence number.

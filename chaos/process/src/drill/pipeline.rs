@@ -85,7 +85,7 @@ async fn write(client: &Client, stream: &str, records: Vec<Record>) {
 }
 
 async fn connect(client: &Client, next: u64) {
-    for number in next.. {
+    for number in next..=u64::MAX {
         for stream in ["orders", "source-offsets"] {
             write(client, stream, vec![Record::new("key", number.to_string())]).await;
         }

@@ -278,7 +278,7 @@ impl Actor {
         let word = outcome.as_ref().map_or_else(|failure| format!("{failure:?}"), |_| "done".to_owned());
         world.trace(format_args!("kafka {}: {what} {word}", self.number));
         world.cover(format!("kafka {what} {word}"));
-        self.connection = Some(connection).filter(|_| outcome.is_ok() && self.random.random_bool(0.95));
+        self.connection = (outcome.is_ok() && self.random.random_bool(0.95)).then_some(connection);
         outcome
     }
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
-use maud::Markup;
+use maud::Html;
 use thalweg_client::dead_letters::DeadLetterError;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, ConsumeError, ReadError, Reason, RoutingError, WireError};
@@ -41,7 +41,7 @@ impl Answer {
         answer.with(CONTENT_TYPE, content_type).with(CACHE_CONTROL, "no-store")
     }
 
-    pub(crate) fn html(status: StatusCode, page: Markup) -> Answer {
+    pub(crate) fn html(status: StatusCode, page: Html) -> Answer {
         Answer::new(status, "text/html; charset=utf-8", page.into_string())
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_access::{ADMINISTER, AuditedCall};
 use thalweg_types::StreamName;
 
@@ -110,7 +110,7 @@ fn named(query: &Query, field: &str) -> Option<&'static Row> {
 struct Draft {
     title: String,
     /// The fields that the viewer fills in, by name and as markup.
-    inputs: Vec<(&'static str, Markup)>,
+    inputs: Vec<(&'static str, Html)>,
     /// `None` while an input is missing.
     plan: Result<Option<Plan>, PageError>,
     back: Link,
@@ -118,7 +118,7 @@ struct Draft {
 
 /// A change that can be made.
 struct Plan {
-    effect: Markup,
+    effect: Html,
     command: Command,
     /// The fields from which the same plan follows.
     fields: Link,
@@ -128,7 +128,7 @@ struct Plan {
 
 impl Plan {
     fn new(
-        effect: Markup,
+        effect: Html,
         command: Command,
         fields: Link,
         run: impl Future<Output = Result<Link, PageError>> + Send + 'static,
@@ -164,7 +164,7 @@ pub(crate) fn button(
     action: Action,
     stream: Option<&StreamName>,
     fields: impl FnOnce(Link) -> Link,
-) -> Markup {
+) -> Html {
     let row = ACTIONS.iter().find(|row| row.action == action).expect("each action has a row");
     let link = fields(Link::to("change").with("action", row.name).with_some("stream", stream));
     html! { @if visit.may(row.right, stream) { a.button.danger[action == Action::Delete] href=(link) { (row.verb) "…" } } }
@@ -278,7 +278,7 @@ fn render(visit: &Visit, row: &Row, Draft { title, inputs, plan, back }: &Draft)
 }
 
 /// A field of one line, with its value from the address.
-fn input(query: &Query, name: &'static str, label: &str, hint: &str) -> (&'static str, Markup) {
+fn input(query: &Query, name: &'static str, label: &str, hint: &str) -> (&'static str, Html) {
     (
         name,
         html! { label { (label) input name=(name) value=[query.exact(name)] spellcheck="false" autocomplete="off"; small { (hint) } } },

@@ -258,7 +258,7 @@ pub fn partitions_without_gap(topic: &StreamDefinition) -> Vec<thalweg_types::Pa
 
 /// Sends empty pages to the first shard, whose node would otherwise report the restore as stopped.
 async fn send_heartbeats(first_shard: Option<ShardWriter<'_>>) -> Infallible {
-    let Some(writer) = first_shard else { return std::future::pending().await };
+    let Some(writer) = first_shard else { std::future::pending().await };
     loop {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         // A failure that matters to the restore also fails one of its other calls.

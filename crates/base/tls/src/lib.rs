@@ -35,6 +35,7 @@ pub use reloaded::{Check, Refresh, Reloaded, UnusableFiles};
 pub const NODE_NAME: &str = "thalweg-node";
 
 /// The cryptography of all configurations.
+#[expect(deprecated, reason = "ring lacks post-quantum algorithms, but the node needs it for other cryptography")]
 fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
     std::sync::Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -94,7 +94,7 @@ impl Retry<'_> {
         let mut bytes = 0;
         for _ in 0..OBJECTS_MAX {
             let Some(name) = names.pop_first() else { break };
-            retried.next = Some(name.clone()).filter(|_| !names.is_empty());
+            retried.next = (!names.is_empty()).then(|| name.clone());
             let Some(lines) = errors.get(&name).await? else { continue };
             bytes += lines.len();
             match self.read(name, lines).await? {

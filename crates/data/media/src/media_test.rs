@@ -66,7 +66,7 @@ prop_compose! {
             pictures.push(Picture { millis, is_key, data });
             millis += pause;
         }
-        pictures.chunks_exact_mut(3).for_each(|three| three.swap(1, 2));
+        pictures.as_chunks_mut::<3>().0.iter_mut().for_each(|three| three.swap(1, 2));
         let file = heading().into_iter().chain(pictures.chunks(in_cluster).flat_map(|some| cluster(some, has_sizes))).collect();
         (pictures, file)
     }

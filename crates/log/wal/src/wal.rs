@@ -151,7 +151,7 @@ impl Wal {
     fn write_block(&self, header: &[u8], records: &[WalRecord], bytes: u64, cache: PageCache) -> io::Result<()> {
         let mut parts = Vec::with_capacity(2 + 3 * records.len());
         parts.push(IoSlice::new(header));
-        for (record, frame_header) in records.iter().zip(self.frame_headers.chunks_exact(FRAME_HEADER_BYTES)) {
+        for (record, frame_header) in records.iter().zip(self.frame_headers.as_chunks::<FRAME_HEADER_BYTES>().0) {
             parts.push(IoSlice::new(frame_header));
             parts.extend([&record.head, &record.body].into_iter().filter(|b| !b.is_empty()).map(|b| IoSlice::new(b)));
         }

@@ -1,6 +1,6 @@
 //! Pausing and resuming deliveries, triggers, queues and schedules.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::StreamName;
 use thalweg_schedules::Schedules;
 
@@ -20,13 +20,7 @@ pub(crate) enum Job {
 }
 
 /// The button that pauses a job, or resumes a paused one.
-pub(crate) fn pause_button(
-    visit: &Visit,
-    job: Job,
-    stream: Option<&StreamName>,
-    name: &str,
-    is_paused: bool,
-) -> Markup {
+pub(crate) fn pause_button(visit: &Visit, job: Job, stream: Option<&StreamName>, name: &str, is_paused: bool) -> Html {
     button(visit, if is_paused { Action::Resume(job) } else { Action::Pause(job) }, stream, |link| {
         link.with("name", name)
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::history::{History, HistoryOf, HistorySeries};
 
 use crate::answer::PageError;
@@ -53,9 +53,9 @@ fn without_leading_gap(series: &HistorySeries) -> HistorySeries {
     }
 }
 
-pub(super) async fn section(visit: &Visit, page: &'static str, of: HistoryOf<'_>) -> Markup {
+pub(super) async fn section(visit: &Visit, page: &'static str, of: HistoryOf<'_>) -> Html {
     let title = if let HistoryOf::Node(node) = of { format!("Disk of node {node}") } else { "History".to_owned() };
-    let without_charts = |why: Markup| html! { h2 { (title) } (why) };
+    let without_charts = |why: Html| html! { h2 { (title) } (why) };
     let content = match tokio::time::timeout(TIMEOUT, visit.client.history(of)).await {
         Err(_) => without_charts(Tone::Warn.note("The nodes that keep the history are not responding.")),
         Ok(Err(error)) => without_charts(parts::missing(&PageError::from(error))),
@@ -70,7 +70,7 @@ pub(super) async fn section(visit: &Visit, page: &'static str, of: HistoryOf<'_>
     html! { section #history { (content) } }
 }
 
-fn charts(visit: &Visit, page: &'static str, title: &str, history: &History, is_lag: bool) -> Markup {
+fn charts(visit: &Visit, page: &'static str, title: &str, history: &History, is_lag: bool) -> Html {
     let fitting = Period::fitting(history);
     let period = PERIODS.into_iter().find(|period| visit.query.get("last") == Some(period.name)).unwrap_or(fitting);
     let is_young = period == MINUTES && fitting == MINUTES;

@@ -1,6 +1,6 @@
 //! The nodes, and what is wrong with them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
 use thalweg_client::internal::ClusterView;
@@ -20,7 +20,7 @@ fn nodes(cluster: &ClusterDescription) -> impl Iterator<Item = &NodeDescription>
 }
 
 /// The health of the cluster in one sentence.
-pub(super) fn health(view: &ClusterView) -> Markup {
+pub(super) fn health(view: &ClusterView) -> Html {
     let problems = view.problems();
     match problems.first() {
         None if !view.warnings.is_empty() => Tone::Warn.note(
@@ -66,7 +66,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::new("cluster", "Cluster").refreshed(3).around(visit, content))
 }
 
-fn moves(balancing: &Balancing) -> Markup {
+fn moves(balancing: &Balancing) -> Html {
     let rows = html! {
         @for moving in &balancing.moves {
             tr {
@@ -84,7 +84,7 @@ fn moves(balancing: &Balancing) -> Markup {
 }
 
 /// The charts of the node in the field `node`, or of the first one.
-async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, PageError> {
+async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Html, PageError> {
     let chosen = visit.query.parsed("node")?.map(NodeId);
     Ok(match nodes(cluster).find(|node| chosen.is_none_or(|id| id == node.id)) {
         _ if !visit.may(ADMINISTER, None) => {
@@ -95,7 +95,7 @@ async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, Pag
     })
 }
 
-fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription, balancing: &Balancing) -> Markup {
+fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription, balancing: &Balancing) -> Html {
     let disk = balancing.disks.iter().find(|disk| disk.node_id == node.id.0);
     let state = match (node.state, node.connected) {
         _ if cluster.controller_leader.is_none() => Tone::Warn.label("unknown"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::internal::encryption_notices;
 use thalweg_client::{EncryptionState, StreamDescription, StreamName};
 
@@ -15,14 +15,14 @@ const NOTICES_SHOWN: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The label beside a stream's name; nothing for a plain stream.
-pub(super) fn label(stream: &StreamDescription) -> Markup {
+pub(super) fn label(stream: &StreamDescription) -> Html {
     let state = stream.encryption.state;
     let tone = if state == EncryptionState::MarkedOnly { Tone::Warn } else { Tone::Plain };
     html! { @if state != EncryptionState::Plain { " " (tone.label(&state.to_string())) } }
 }
 
 /// The notices about the jobs of one stream, or about all jobs and lease tables.
-pub(super) async fn notices(visit: &Visit, stream: Option<&StreamName>) -> Markup {
+pub(super) async fn notices(visit: &Visit, stream: Option<&StreamName>) -> Html {
     let Ok(Ok(mut notices)) = tokio::time::timeout(TIMEOUT, encryption_notices(&visit.client)).await else {
         return html! { p.faint { "The encryption settings of jobs and lease tables could not be checked." } };
     };

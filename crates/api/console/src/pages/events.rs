@@ -1,6 +1,6 @@
 //! What has happened in the cluster, why, and who asked for it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_access::ADMINISTER;
 use thalweg_client::{ClusterEvent, ListEvents};
 
@@ -22,7 +22,7 @@ async fn fetch(visit: &Visit) -> Result<Vec<ClusterEvent>, PageError> {
     Ok(visit.client.cluster().events(&wanted).await?.events.into_iter().rev().collect())
 }
 
-fn table(events: &[ClusterEvent]) -> Markup {
+fn table(events: &[ClusterEvent]) -> Html {
     let rows = html! {
         @for event in events {
             tr {
@@ -36,7 +36,7 @@ fn table(events: &[ClusterEvent]) -> Markup {
     parts::table("Events", &["When", "What", "Stream", "Requested by"], rows)
 }
 
-pub(super) async fn latest(visit: &Visit) -> Markup {
+pub(super) async fn latest(visit: &Visit) -> Html {
     if !visit.may(ADMINISTER, None) {
         return html! { p.faint { "Viewing events requires an admin access key." } };
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::UnixMillis;
 use thalweg_client::functions::{Function, FunctionDescription};
 
@@ -18,7 +18,7 @@ use crate::visit::Visit;
 const FUNCTIONS_SHOWN: usize = 25;
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) fn link(name: &str) -> Markup {
+pub(super) fn link(name: &str) -> Html {
     html! { a href=(Link::to("function").with("name", name)) { (text::line(name)) } }
 }
 
@@ -52,7 +52,7 @@ fn state(function: &Function, described: &FunctionDescription) -> State {
     }
 }
 
-fn callers(function: &Function) -> Markup {
+fn callers(function: &Function) -> Html {
     html! {
         @if function.used_by.is_empty() { span.faint { "no job" } }
         @for (kind, name) in function.used_by.iter().filter_map(|job| job.split_once(':')) {
@@ -85,7 +85,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::new("functions", "Functions").refreshed(5).around(visit, content))
 }
 
-async fn row(visit: &Visit, function: &Function) -> Markup {
+async fn row(visit: &Visit, function: &Function) -> Html {
     let described = describe(visit, &function.name).await;
     let State { tone, word, reason } = match &described {
         Ok(described) => state(function, described),

@@ -1,6 +1,6 @@
 //! An application of the KCL: how far its checkpoints are behind, and which of its workers holds which lease.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
@@ -42,7 +42,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 }
 
 /// The table has the name of its application, unless that has chosen another.
-async fn leases(visit: &Visit, table: &str) -> Result<Markup, PageError> {
+async fn leases(visit: &Visit, table: &str) -> Result<Html, PageError> {
     if !visit.may(ADMINISTER, None) {
         return Err(PageError::forbidden("viewing leases requires an admin access key"));
     }
@@ -61,7 +61,7 @@ async fn leases(visit: &Visit, table: &str) -> Result<Markup, PageError> {
     })
 }
 
-fn row(item: &Value) -> Markup {
+fn row(item: &Value) -> Html {
     let field = |name: &str| item[name]["S"].as_str().unwrap_or_default();
     html! {
         tr {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::{DeadLetter, SequenceNumber, StreamName};
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::of_stream(&name, "", "Dead letters").around(visit, content))
 }
 
-fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Markup {
+fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Html {
     html! {
         tr {
             th scope="row" { a href=(record::link(stream, number, None)) { (units::exact_instant(letter.record.arrived)) } }

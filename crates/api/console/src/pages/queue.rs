@@ -1,6 +1,6 @@
 //! A queue: its counts, why records wait, and its dead letters.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::history::HistoryOf;
 use thalweg_client::queues::QueueDescription;
 use thalweg_client::readers::ReaderKind;
@@ -65,7 +65,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::of_reader(&stream, &name).refreshed(10).around(visit, content))
 }
 
-async fn letters(visit: &Visit, stream: &StreamName, queue: &str) -> Result<Markup, PageError> {
+async fn letters(visit: &Visit, stream: &StreamName, queue: &str) -> Result<Html, PageError> {
     let letters = visit.client.queues().peek_dead_letters(queue, LETTERS_SHOWN).await?;
     let rows = html! {
         @for (letter, number) in letters.iter().filter_map(|letter| Some((letter, letter.sequence_number.parse().ok()?))) {

@@ -1,6 +1,6 @@
 //! The section of the cluster's page with the quotas that the viewer may see, and their usage.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::StreamName;
 use thalweg_client::quotas::QuotaUsage;
 use thalweg_input::size;
@@ -13,7 +13,7 @@ use crate::visit::Visit;
 const HEADINGS: [&str; 8] = ["Quota", "Applies to", "State", "#Writes", "#Reads", "#Size", "#Streams", "#Shards"];
 
 /// Empty if the viewer sees no quota.
-pub(super) async fn section(visit: &Visit) -> Markup {
+pub(super) async fn section(visit: &Visit) -> Html {
     let content = match visit.client.quotas().list().await {
         Ok(all) if all.is_empty() => return html! {},
         Ok(all) => html! {
@@ -37,7 +37,7 @@ pub(super) async fn write_limits(visit: &Visit, stream: &StreamName) -> Vec<Stri
     all.iter().filter_map(limit).collect()
 }
 
-fn row(usage: &QuotaUsage) -> Markup {
+fn row(usage: &QuotaUsage) -> Html {
     let limits = usage.quota.limits;
     let tone = match usage.problems().is_empty() && usage.warning.is_none() {
         true => Tone::Good,
@@ -62,7 +62,7 @@ fn row(usage: &QuotaUsage) -> Markup {
     }
 }
 
-fn amount(used: u64, limit: Option<u64>, format: fn(u64) -> String) -> Markup {
+fn amount(used: u64, limit: Option<u64>, format: fn(u64) -> String) -> Html {
     html! { td.n { (format(used)) @if let Some(limit) = limit { span.faint { " of " (format(limit)) } } } }
 }
 

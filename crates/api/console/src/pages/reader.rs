@@ -1,6 +1,6 @@
 //! A consumer group, a delivery or a trigger: how far it is behind, why, and which member holds which shard.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::history::HistoryOf;
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
@@ -28,8 +28,8 @@ struct Subject {
     stream: StreamName,
     progress: Progress,
     health: ReaderHealth,
-    facts: Markup,
-    buttons: Markup,
+    facts: Html,
+    buttons: Html,
 }
 
 pub(super) async fn group(visit: &Visit) -> Result<Answer, PageError> {
@@ -116,7 +116,7 @@ pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
 }
 
 /// The access key that has created a job, if that is known.
-pub(super) fn creator(key: &str) -> Markup {
+pub(super) fn creator(key: &str) -> Html {
     html! { @if !key.is_empty() { (fact("Created by", html! { code { (text::line(key)) } })) } }
 }
 
@@ -169,12 +169,12 @@ async fn render(visit: &Visit, mut subject: Subject) -> Answer {
     Frame::of_reader(stream, name).refreshed(10).around(visit, content)
 }
 
-fn if_hot(visit: &Visit, measured: &StreamTraffic, shard: ShardId) -> Markup {
+fn if_hot(visit: &Visit, measured: &StreamTraffic, shard: ShardId) -> Html {
     let hot = measured.shards.iter().find(|hot| hot.shard == shard && hot.heat.is_some());
     hot.map(|hot| traffic::verdict(visit, measured, hot)).unwrap_or_default()
 }
 
-fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subject, cause: &Cause<'_>) -> Markup {
+fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subject, cause: &Cause<'_>) -> Html {
     let list = |shards: &[ShardId]| html! { @if shards.len() == 1 { "shard " } @else { "shards " } (parts::shard_list(stream, shards)) };
     html! {
         @match cause {
@@ -222,7 +222,7 @@ fn next_record(visit: &Visit, stream: &StreamName, shard: &GroupShard) -> Link {
     shard.position.map_or_else(by_age, |done| record::link_after(stream, done))
 }
 
-fn members(Subject { stream, progress, .. }: &Subject) -> Markup {
+fn members(Subject { stream, progress, .. }: &Subject) -> Html {
     let mut members: Vec<_> = progress.members.iter().collect();
     members.sort_by_key(|member| std::cmp::Reverse(member.oldest_unacked_ms));
     let rows = html! {
@@ -254,7 +254,7 @@ fn members(Subject { stream, progress, .. }: &Subject) -> Markup {
     }
 }
 
-fn kafka_clients(clients: &[KafkaClient]) -> Markup {
+fn kafka_clients(clients: &[KafkaClient]) -> Html {
     let rows = html! {
         @for client in clients.iter().take(ROWS_SHOWN) {
             tr {
@@ -275,7 +275,7 @@ fn kafka_clients(clients: &[KafkaClient]) -> Markup {
     }
 }
 
-fn partitions(kafka: &KafkaGroup) -> Markup {
+fn partitions(kafka: &KafkaGroup) -> Html {
     let rows = html! {
         @for partition in kafka.furthest_behind(ROWS_SHOWN) {
             tr {
@@ -301,7 +301,7 @@ fn partitions(kafka: &KafkaGroup) -> Markup {
     }
 }
 
-fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Markup {
+fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Html {
     let mut shards: Vec<_> = progress.shards.iter().filter(|shard| shard.state != GroupShardState::Finished).collect();
     shards.sort_by_key(|shard| (std::cmp::Reverse(shard.millis_behind), shard.shard));
     let (shown, pager) = parts::paged(&shards, ROWS_SHOWN, &visit.query, kind.name());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::readers::{HealthReport, ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::{StreamDescription, StreamName};
 
@@ -57,7 +57,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 }
 
 /// The first readers of a stream, for its page.
-pub(super) async fn section(visit: &Visit, stream: &StreamDescription) -> Markup {
+pub(super) async fn section(visit: &Visit, stream: &StreamDescription) -> Html {
     let content = match measure(visit, Some(&stream.name)).await {
         Err(error) => parts::missing(&error),
         Ok(HealthReport { readers, problems, .. }) => html! {
@@ -77,7 +77,7 @@ pub(super) async fn glance(visit: &Visit) -> Option<HealthReport> {
 }
 
 /// The readers that need attention, for the first page.
-pub(super) fn troubled(report: Option<HealthReport>) -> Markup {
+pub(super) fn troubled(report: Option<HealthReport>) -> Html {
     let Some(HealthReport { readers, problems, .. }) = report else {
         return html! { div { p.caption { "Reader health could not be measured for this page. See " a href="readers" { "Readers" } "." } } };
     };
@@ -96,7 +96,7 @@ pub(super) fn troubled(report: Option<HealthReport>) -> Markup {
     }
 }
 
-pub(super) fn notes(problems: &[String]) -> Markup {
+pub(super) fn notes(problems: &[String]) -> Html {
     html! { @for problem in problems { (Tone::Warn.note(text::message(problem))) } }
 }
 
@@ -113,7 +113,7 @@ fn link(reader: &ReaderHealth) -> Option<Link> {
     Some(page.with("name", &reader.name))
 }
 
-fn rows(readers: &[ReaderHealth], has_streams: bool) -> Markup {
+fn rows(readers: &[ReaderHealth], has_streams: bool) -> Html {
     let rows = html! {
         @for one in readers {
             @let is_kcl = one.kind() == ReaderKind::Kcl;
@@ -135,7 +135,7 @@ fn rows(readers: &[ReaderHealth], has_streams: bool) -> Markup {
     parts::table("Readers", &["Reader", "Kind", "State", "#Behind", "#Waiting", "#Oldest expires in", "Reason"], rows)
 }
 
-fn table(visit: &Visit, shown: &[ReaderHealth], only: Option<&StreamName>) -> Markup {
+fn table(visit: &Visit, shown: &[ReaderHealth], only: Option<&StreamName>) -> Html {
     let hidden: Vec<_> =
         LIST_ACTIONS.iter().filter(|(action, _)| !visit.may(action, only)).map(|(_, kinds)| *kinds).collect();
     html! {

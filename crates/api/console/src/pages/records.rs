@@ -199,8 +199,8 @@ async fn keys_like(
 /// The command that reads the same shards at the same place.
 fn command(visit: &Visit, listing: &Listing<'_>) -> Command {
     let partition = listing.partition.as_ref();
-    let shard = Some(&listing.shards)
-        .filter(|_| partition.is_none() && listing.candidates == 1 && listing.image.shards().nth(1).is_some())
+    let shard = (partition.is_none() && listing.candidates == 1 && listing.image.shards().nth(1).is_some())
+        .then_some(&listing.shards)
         .map(|shards| shards[0].0);
     let tail = visit.command("tail").argument(&listing.image.stream().name).flag_if("shard", shard);
     let key = visit.query.exact("key");

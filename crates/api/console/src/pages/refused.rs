@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::deliveries::RefusedRecord;
 use thalweg_client::{StreamName, UnixMillis};
 
@@ -46,7 +46,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::of_reader(&stream, &name).around(visit, content))
 }
 
-fn row(stream: &StreamName, refused: &RefusedRecord) -> Markup {
+fn row(stream: &StreamName, refused: &RefusedRecord) -> Html {
     let arrived = units::exact_instant(UnixMillis(refused.arrived_ms));
     html! {
         tr {

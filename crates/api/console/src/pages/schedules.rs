@@ -1,6 +1,6 @@
 //! Scheduled queries: what each computes, and how far it is.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_access::ADMINISTER;
 use thalweg_client::StreamName;
 use thalweg_client::history::HistoryOf;
@@ -60,7 +60,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::new("schedules", "Schedules").refreshed(10).around(visit, content))
 }
 
-fn streams<'n>(names: impl IntoIterator<Item = &'n str>) -> Markup {
+fn streams<'n>(names: impl IntoIterator<Item = &'n str>) -> Html {
     html! {
         @for name in names.into_iter().filter(|name| !name.is_empty()) {
             span.item { a href=(Link::to("stream").with("stream", name)) { (text::line(name)) } } " "

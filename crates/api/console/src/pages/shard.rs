@@ -1,6 +1,6 @@
 //! One shard: its heaviest keys, its family and its replicas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::traffic::{KeysOf, ShardTraffic};
 use thalweg_client::{ShardId, StreamName};
 
@@ -62,7 +62,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::of_stream(&name, "shards", format!("Shard {}", id.0)).refreshed(5).around(visit, content))
 }
 
-fn keys(stream: &StreamName, shard: &ShardTraffic) -> Markup {
+fn keys(stream: &StreamName, shard: &ShardTraffic) -> Html {
     let rows = html! {
         @for key in &shard.keys {
             tr {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::history::HistoryOf;
 use thalweg_client::sizes::{CompactionState, WhenFull};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
@@ -84,7 +84,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(Frame::of_stream(&name, "stream", "Overview").refreshed(5).around(visit, content))
 }
 
-fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
+fn shards(visit: &Visit, measured: &StreamTraffic) -> Html {
     let StreamTraffic { image, total, shards, .. } = measured;
     let name = &image.stream().name;
     let partitions = image.stream().settings.partitions;
@@ -143,7 +143,7 @@ fn partition_list(mut partitions: Vec<Partition>) -> String {
     }
 }
 
-fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Markup {
+fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Html {
     html! {
         @if !unknown_shards.is_empty() {
             (Tone::Bad.note(html! { "No leader is responding for these shards: " (parts::shard_list(&image.stream().name, unknown_shards)) ". See the " a href="cluster" { "cluster" } "." }))
@@ -151,7 +151,7 @@ fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Ma
     }
 }
 
-fn settings(stream: &StreamDescription, compaction: Option<CompactionState>, quotas: Vec<String>) -> Markup {
+fn settings(stream: &StreamDescription, compaction: Option<CompactionState>, quotas: Vec<String>) -> Html {
     let (settings, limits) = (&stream.settings, stream.settings.limits.shard_limits());
     let bytes = limits.write_bytes_per_second.map(units::bytes);
     let of_shard: Vec<_> =
@@ -187,7 +187,7 @@ fn settings(stream: &StreamDescription, compaction: Option<CompactionState>, quo
     }
 }
 
-fn compaction_facts(state: Option<CompactionState>) -> Markup {
+fn compaction_facts(state: Option<CompactionState>) -> Html {
     let instant = |ms: u64, otherwise: &str| {
         if ms > 0 {
             units::instant(UnixMillis(ms))
@@ -206,6 +206,6 @@ fn compaction_facts(state: Option<CompactionState>) -> Markup {
     }
 }
 
-fn pairs(pairs: &BTreeMap<String, String>) -> Markup {
+fn pairs(pairs: &BTreeMap<String, String>) -> Html {
     html! { @for (key, value) in pairs { div { code { (text::line(key)) " = " (text::line(value)) } } } }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::internal::ClusterView;
 use thalweg_client::sizes::{StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::traffic::{Traffic, TrafficSummary};
@@ -108,7 +108,7 @@ pub(super) fn tiered_text(stream: &StreamDescription, size: Option<&StreamSize>)
 }
 
 /// Labels for all that is unusual about a stream.
-pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<Markup> {
+pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<Html> {
     let status = match stream.status {
         StreamStatus::Creating => Some("creating"),
         // A change of the encryption key also makes a stream update.
@@ -132,7 +132,7 @@ fn row(
     summary: Option<&TrafficSummary>,
     size: Option<&StreamSize>,
     troubled_readers: usize,
-) -> Markup {
+) -> Html {
     let (total, link) =
         (summary.map_or(Traffic::default(), |summary| summary.total), |page| Link::of_stream(page, &stream.name));
     let is_video = stream.settings.video.is_some();
@@ -157,7 +157,7 @@ fn row(
 }
 
 /// For a key that may not list streams.
-fn by_name() -> Markup {
+fn by_name() -> Html {
     html! {
         p { "Your access key is not allowed to list the streams (" code { "ListStreams" } "). Open one by its name." }
         form.inline action="stream" { input name="stream" required aria-label="Stream name" placeholder="Stream name"; button.primary { "Open" } }

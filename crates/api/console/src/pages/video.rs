@@ -1,6 +1,6 @@
 //! The video of a stream: live or from a time on, and the form for a clip. `player.js` plays it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::{StreamDescription, StreamName, UnixMillis};
 use thalweg_input::time;
 
@@ -53,7 +53,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     Ok(frame.around(visit, content))
 }
 
-fn hidden_fields(name: &StreamName) -> Markup {
+fn hidden_fields(name: &StreamName) -> Html {
     html! { input type="hidden" name="stream" value=(name); input type="hidden" name="zone"; }
 }
 
@@ -61,7 +61,7 @@ fn put(visit: &Visit, name: &StreamName, pipe: &'static str) -> Command {
     visit.command("video put").argument(name).between(pipe, "")
 }
 
-fn empty(visit: &Visit, name: &StreamName) -> Markup {
+fn empty(visit: &Visit, name: &StreamName) -> Html {
     html! {
         section {
             h2 { "This stream has no video" }
@@ -74,7 +74,7 @@ fn empty(visit: &Visit, name: &StreamName) -> Markup {
 }
 
 /// Without `at`, it is live.
-fn player(stream: &StreamDescription, span: Span, at: Option<UnixMillis>) -> Markup {
+fn player(stream: &StreamDescription, span: Span, at: Option<UnixMillis>) -> Html {
     html! {
         p.note.plain.unscripted { "The player needs JavaScript. You can still download a clip." }
         div.scripted #player data-script=(PLAYER.link()) data-stream=(stream.name) data-id=(stream.id.0) data-start=[at.map(|at| at.0)] {
@@ -98,7 +98,7 @@ fn player(stream: &StreamDescription, span: Span, at: Option<UnixMillis>) -> Mar
     }
 }
 
-fn clip(visit: &Visit, name: &StreamName, from: UnixMillis) -> Markup {
+fn clip(visit: &Visit, name: &StreamName, from: UnixMillis) -> Html {
     let from = time::format(from);
     let command = visit.command("video clip").argument(name).flag("for", CLIP_LENGTH).flag("from", &from);
     html! {

@@ -1,6 +1,6 @@
 //! Shows the headers of a record, its producer's time, and what only records of Kafka have.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_types::{AttributeView, Marks, OriginalKey, UnixMillis};
 
 use super::parts::{self, fact};
@@ -12,7 +12,7 @@ const TIME_MS_MAX: i64 = 253_402_000_000_000;
 const HEADERS_SHOWN_MAX: usize = 1_000;
 
 /// Entries for a list of facts.
-pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
+pub(crate) fn facts(attributes: AttributeView<'_>) -> Html {
     let Marks { producer_time_ms, key, is_tombstone } = attributes.marks();
     html! {
         @match producer_time_ms {
@@ -30,7 +30,7 @@ pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
 }
 
 /// A table of the headers, if there are any.
-pub(crate) fn headers(attributes: AttributeView<'_>) -> Markup {
+pub(crate) fn headers(attributes: AttributeView<'_>) -> Html {
     let hidden = attributes.headers().skip(HEADERS_SHOWN_MAX).count();
     let rows = html! {
         @for header in attributes.headers().take(HEADERS_SHOWN_MAX) {
@@ -43,7 +43,7 @@ pub(crate) fn headers(attributes: AttributeView<'_>) -> Markup {
     html! { @if attributes.headers().next().is_some() { (parts::table("Headers", &["Header", "Value"], rows)) } }
 }
 
-fn value(bytes: Option<&[u8]>) -> Markup {
+fn value(bytes: Option<&[u8]>) -> Html {
     html! {
         @match bytes.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
             Some(Ok(value)) => { (text::line(value)) }

@@ -3,7 +3,7 @@
 //! Holds: the axis begins at zero, and no line crosses a step without a value. The script only adds local times, and reads
 //! out the step under the pointer.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::UnixMillis;
 use thalweg_client::history::{HistoryMetric, HistorySeries};
 
@@ -100,7 +100,7 @@ fn shapes(values: &[f32], top: f64) -> Shapes {
     shapes
 }
 
-fn ticks(series: &HistorySeries) -> Markup {
+fn ticks(series: &HistorySeries) -> Html {
     let span_ms = (series.step_ms * series.values.len() as u64).max(1);
     let apart_ms =
         TICKS_S.iter().map(|seconds| seconds * 1_000).find(|ms| span_ms <= ms * TICKS_MAX).unwrap_or(span_ms);
@@ -115,7 +115,7 @@ fn ticks(series: &HistorySeries) -> Markup {
     }
 }
 
-pub(crate) fn chart(series: &HistorySeries) -> Markup {
+pub(crate) fn chart(series: &HistorySeries) -> Html {
     let metric = series.metric();
     let peak = series.values.iter().copied().fold(f32::NAN, f32::max);
     let top = axis_top(metric, if peak > 0.0 { peak.into() } else { 2.0 });

@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Display, Write};
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 use super::text;
 
@@ -88,14 +88,14 @@ impl Display for Command {
     }
 }
 
-impl Render for Command {
-    fn render(&self) -> Markup {
+impl ToHtml for Command {
+    fn append_html_to(&self, output: &mut Output) {
         let has_nul = self.arguments.iter().any(|argument| argument.contains('\0'))
             || self.flags.iter().any(|flag| flag.contains(r"\x00"));
-        html! {
+        output.push(html! {
             @if has_nul { p.faint { "The command cannot be shown, because an argument contains a NUL character." } }
             @else { div.command { code { (self.to_string()) } button.copy type="button" { "Copy" } } }
-        }
+        });
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 
 use super::text;
@@ -51,7 +51,7 @@ impl Form {
     }
 
     /// The beginning of data that has this form.
-    pub(crate) fn show(self, data: &[u8]) -> Markup {
+    pub(crate) fn show(self, data: &[u8]) -> Html {
         let shown = &data[..data.len().min(self.bytes_max())];
         let as_text = || shown.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         html! {
@@ -70,7 +70,7 @@ impl Form {
 }
 
 /// A token of JSON in its colour. The style isolates each, so that right-to-left text stays beside its name.
-pub(super) fn coloured(token: &str, next: Option<&str>, content: Markup) -> Markup {
+pub(super) fn coloured(token: &str, next: Option<&str>, content: Html) -> Html {
     html! {
         @if next == Some(":") { b { (content) } }
         @else if token.starts_with('"') { i { (content) } }
@@ -101,7 +101,7 @@ pub(super) fn tokens(json: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn indented(json: &str) -> Markup {
+fn indented(json: &str) -> Html {
     let (all, mut depth): (Vec<&str>, usize) = (tokens(json).collect(), 0);
     let mut blanks_before = |at: usize| {
         let before = at.checked_sub(1).map_or("", |before| all[before]);
@@ -138,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    fn read(shown: Markup) -> String {
+    fn read(shown: Html) -> String {
         let tags = ["<b>", "</b>", "<i>", "</i>", "<var>", "</var>"]
             .iter()
             .fold(shown.into_string(), |text, tag| text.replace(tag, ""));

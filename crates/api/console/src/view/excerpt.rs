@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::data::{Form, coloured, tokens};
 use super::{text, units};
@@ -64,7 +64,7 @@ impl Excerpt {
     }
 
     /// If the line is not the whole record, the script fetches that from its page. `wanted` is highlighted.
-    pub(crate) fn unfolding_from(&self, page: &Link, wanted: Option<&str>) -> Markup {
+    pub(crate) fn unfolding_from(&self, page: &Link, wanted: Option<&str>) -> Html {
         html! {
             details {
                 summary { (self.line(wanted)) }
@@ -84,7 +84,7 @@ impl Excerpt {
             .then(|| whole.to_owned())
     }
 
-    fn line(&self, wanted: Option<&str>) -> Markup {
+    fn line(&self, wanted: Option<&str>) -> Html {
         html! {
             @if self.is_cut_before { "…" }
             @if self.is_tombstone { span.faint { "tombstone" } }
@@ -100,12 +100,12 @@ impl Excerpt {
     }
 }
 
-pub(crate) fn tombstone_note() -> Markup {
+pub(crate) fn tombstone_note() -> Html {
     html! { p.faint { "This record is a tombstone: its value is null, which marks its key as deleted." } }
 }
 
 /// A record of `data_bytes` that begins with `data`.
-pub(crate) fn unfolding(data: &[u8], data_bytes: u64) -> Markup {
+pub(crate) fn unfolding(data: &[u8], data_bytes: u64) -> Html {
     let excerpt = Excerpt::of(data, 0);
     let shown = &data[..data.len().min(UNFOLDED_BYTES)];
     let is_cut = (shown.len() as u64) < data_bytes;
@@ -124,7 +124,7 @@ pub(crate) fn unfolding(data: &[u8], data_bytes: u64) -> Markup {
     }
 }
 
-fn highlighted(whole: &str, part: Range<usize>, found: &Range<usize>) -> Markup {
+fn highlighted(whole: &str, part: Range<usize>, found: &Range<usize>) -> Html {
     let [start, end] = [found.start, found.end].map(|at| at.clamp(part.start, part.end));
     html! {
         (text::piece(&whole[part.start..start]))
@@ -133,7 +133,7 @@ fn highlighted(whole: &str, part: Range<usize>, found: &Range<usize>) -> Markup 
     }
 }
 
-fn json_line(opening: &str, whole: &str, found: &Range<usize>) -> Markup {
+fn json_line(opening: &str, whole: &str, found: &Range<usize>) -> Html {
     let opened = format!("{opening}{whole}");
     let show = |start: usize, end: usize| {
         highlighted(whole, start.saturating_sub(opening.len())..end.saturating_sub(opening.len()), found)

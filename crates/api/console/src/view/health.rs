@@ -1,6 +1,6 @@
 //! The health of a reader, as the cluster has assessed it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::UnixMillis;
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 
@@ -17,7 +17,7 @@ pub(crate) fn tone(state: ReaderState) -> Tone {
     }
 }
 
-pub(crate) fn label(health: &ReaderHealth) -> Markup {
+pub(crate) fn label(health: &ReaderHealth) -> Html {
     tone(health.state()).label(health.state().name())
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn waiting(health: &ReaderHealth) -> String {
 }
 
 /// For a list: each thing that needs attention, and the error behind records that were given up.
-pub(crate) fn remarks(health: &ReaderHealth) -> Markup {
+pub(crate) fn remarks(health: &ReaderHealth) -> Html {
     use ReaderState::{DeadLetters, Failing, Refusing};
     let has_failed =
         health.conditions.iter().any(|condition| matches!(condition.state(), DeadLetters | Failing | Refusing));
@@ -44,7 +44,7 @@ pub(crate) fn remarks(health: &ReaderHealth) -> Markup {
 }
 
 /// All that needs attention, and what has become of the reader's records.
-pub(crate) fn section(health: &ReaderHealth) -> Markup {
+pub(crate) fn section(health: &ReaderHealth) -> Html {
     let counts: Vec<_> =
         health.counts().map(|(outcome, records)| format!("{} {outcome}", units::number(records))).collect();
     html! {

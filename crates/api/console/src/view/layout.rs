@@ -1,7 +1,7 @@
 //! The frame of all pages.
 
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use thalweg_access::key_of_signer;
 use thalweg_types::StreamName;
 
@@ -54,11 +54,11 @@ impl Frame {
         Frame { refresh_s: Some(seconds), ..self }
     }
 
-    pub(crate) fn around(&self, visit: &Visit, content: Markup) -> Answer {
+    pub(crate) fn around(&self, visit: &Visit, content: Html) -> Answer {
         Answer::html(StatusCode::OK, self.document(visit, content))
     }
 
-    fn document(&self, visit: &Visit, content: Markup) -> Markup {
+    fn document(&self, visit: &Visit, content: Html) -> Html {
         let current = |is_current: bool| is_current.then_some("page");
         let title = match &self.stream {
             Some((stream, _)) => format!("{} · {stream}", self.title),
@@ -91,7 +91,7 @@ impl Frame {
     }
 }
 
-pub(crate) fn document(title: &str, navigation: Markup, refresh_s: Option<u32>, content: Markup) -> Markup {
+pub(crate) fn document(title: &str, navigation: Html, refresh_s: Option<u32>, content: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -111,7 +111,7 @@ pub(crate) fn document(title: &str, navigation: Markup, refresh_s: Option<u32>, 
     }
 }
 
-fn explanation(error: &PageError) -> Markup {
+fn explanation(error: &PageError) -> Html {
     html! { p.note.bad #error { (text::message(&error.text)) } }
 }
 

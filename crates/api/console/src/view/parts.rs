@@ -1,6 +1,6 @@
 //! What recurs on the pages: tables, figures, labels, lists in pages.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use thalweg_client::{ShardId, StreamName};
 
 use super::command::Command;
@@ -25,22 +25,22 @@ impl Tone {
         ["good", "plain", "warn", "bad"][self as usize]
     }
 
-    pub(crate) fn label(self, words: &str) -> Markup {
+    pub(crate) fn label(self, words: &str) -> Html {
         html! { span.label.(self.class()) { (words) } }
     }
 
-    pub(crate) fn note(self, content: impl Render) -> Markup {
+    pub(crate) fn note(self, content: impl ToHtml) -> Html {
         html! { div.note.(self.class()) { (content) } }
     }
 }
 
 /// Why a part of a page is missing.
-pub(crate) fn missing(error: &PageError) -> Markup {
+pub(crate) fn missing(error: &PageError) -> Html {
     if error.is_denial() { Tone::Plain } else { Tone::Warn }.note(text::message(&error.text))
 }
 
 /// A table. A heading that begins with `#` stands over numbers.
-pub(crate) fn table(name: &str, headings: &[&str], rows: Markup) -> Markup {
+pub(crate) fn table(name: &str, headings: &[&str], rows: Html) -> Html {
     html! {
         div.table role="region" aria-label=(name) tabindex="0" {
             table {
@@ -52,21 +52,21 @@ pub(crate) fn table(name: &str, headings: &[&str], rows: Markup) -> Markup {
 }
 
 /// One number that stands out, in a `dl.figures`.
-pub(crate) fn figure(name: &str, value: impl Render) -> Markup {
+pub(crate) fn figure(name: &str, value: impl ToHtml) -> Html {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
 /// One line of a `dl.facts`.
-pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
+pub(crate) fn fact(name: &str, value: impl ToHtml) -> Html {
     html! { dt { (name) } dd { (value) } }
 }
 
 /// A part from 0 to 1, as a bar and a number.
-pub(crate) fn bar(part: f64) -> Markup {
+pub(crate) fn bar(part: f64) -> Html {
     html! { span.bar { svg aria-hidden="true" { rect width=(format!("{:.1}%", part * 100.0)) height="100%" {} } (units::percent(part)) } }
 }
 
-pub(crate) fn commands(commands: &[Command]) -> Markup {
+pub(crate) fn commands(commands: &[Command]) -> Html {
     html! { section { h2 { "On the command line" } @for command in commands { (command) } } }
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn shard_link(stream: &StreamName, shard: ShardId) -> Link {
 }
 
 /// The first numbers of some shards, as links.
-pub(crate) fn shard_list(stream: &StreamName, shards: &[ShardId]) -> Markup {
+pub(crate) fn shard_list(stream: &StreamName, shards: &[ShardId]) -> Html {
     html! {
         @for (place, shard) in shards.iter().take(LISTED_MAX).enumerate() {
             @if place > 0 { ", " }
@@ -86,12 +86,12 @@ pub(crate) fn shard_list(stream: &StreamName, shards: &[ShardId]) -> Markup {
 }
 
 /// The fields of a link, for a form that leads there.
-pub(crate) fn hidden_fields(link: &Link) -> Markup {
+pub(crate) fn hidden_fields(link: &Link) -> Html {
     html! { @for (name, value) in link.fields() { input type="hidden" name=(name) value=(value); } }
 }
 
 /// The part of a long list that the field `skip` asks for, and links to the parts beside it.
-pub(crate) fn paged<'a, T>(all: &'a [T], size: usize, query: &Query, page: &'static str) -> (&'a [T], Markup) {
+pub(crate) fn paged<'a, T>(all: &'a [T], size: usize, query: &Query, page: &'static str) -> (&'a [T], Html) {
     let start = query.parsed("skip").ok().flatten().filter(|skip| *skip < all.len()).unwrap_or(0);
     let (end, here) = (all.len().min(start + size), query.link(page).without(&["done"]));
     let links = html! {
@@ -107,7 +107,7 @@ pub(crate) fn paged<'a, T>(all: &'a [T], size: usize, query: &Query, page: &'sta
 }
 
 /// A form that filters a list by the field `name`.
-pub(crate) fn name_filter(query: &Query, page: &'static str) -> Markup {
+pub(crate) fn name_filter(query: &Query, page: &'static str) -> Html {
     html! {
         form.inline action=(Link::to(page)) role="search" {
             (hidden_fields(&query.link(page).without(&["name", "skip", "done"])))

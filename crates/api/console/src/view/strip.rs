@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::traffic::{ShardTraffic, StreamTraffic};
 use thalweg_client::{HashKey, HashRange, Image, ShardDescription, ShardId};
 
@@ -51,7 +51,7 @@ fn across(range: HashRange) -> (f64, f64) {
     (start.min(100.0 - WIDTH_MIN), (end - start).max(WIDTH_MIN))
 }
 
-fn drawing(image: &Image, height: usize, shapes: &[Shape]) -> Markup {
+fn drawing(image: &Image, height: usize, shapes: &[Shape]) -> Html {
     let percent = |value: f64| format!("{value:.2}%");
     html! {
         svg.strip.dense[shapes.len() > 64] height=(height) aria-hidden="true" {
@@ -71,7 +71,7 @@ fn drawing(image: &Image, height: usize, shapes: &[Shape]) -> Markup {
 }
 
 /// The open shards.
-pub(crate) fn strip(traffic: &StreamTraffic) -> Markup {
+pub(crate) fn strip(traffic: &StreamTraffic) -> Html {
     let StreamTraffic { image, shards, unknown_shards, .. } = traffic;
     let most = shards.first().map(|busiest| busiest.traffic).unwrap_or_default();
     let shape = |shard: &ShardTraffic| Shape {
@@ -117,7 +117,7 @@ pub(crate) fn strip(traffic: &StreamTraffic) -> Markup {
 }
 
 /// All shards that have records, each below its parents.
-pub(crate) fn family(image: &Image) -> Markup {
+pub(crate) fn family(image: &Image) -> Html {
     let all: Vec<_> = image.shards().collect();
     if all.len() > FAMILY_MAX || all.iter().all(|shard| shard.is_open()) {
         return html! {};

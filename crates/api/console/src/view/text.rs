@@ -3,7 +3,7 @@
 //! Holds: such text cannot become markup, turn its surroundings around, or hide a character. The templates escape it; each
 //! value is isolated from the direction of its neighbours; and a character that has no shape is shown as a mark.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The mark of a character that has no shape of its own, or changes the shape of others.
 fn mark(character: char) -> Option<String> {
@@ -26,7 +26,7 @@ pub(super) fn has_no_shape(character: char) -> bool {
     mark(character).is_some()
 }
 
-fn marked(text: &str, is_kept: impl Fn(char) -> bool) -> Markup {
+fn marked(text: &str, is_kept: impl Fn(char) -> bool) -> Html {
     let is_marked = |character| has_no_shape(character) && !is_kept(character);
     html! {
         @for piece in text.split_inclusive(is_marked) {
@@ -37,17 +37,17 @@ fn marked(text: &str, is_kept: impl Fn(char) -> bool) -> Markup {
 }
 
 /// Text in one line.
-pub(crate) fn line(text: &str) -> Markup {
+pub(crate) fn line(text: &str) -> Html {
     html! { bdi { (piece(text)) } }
 }
 
 /// A part of a line, for an element that isolates its direction.
-pub(super) fn piece(text: &str) -> Markup {
+pub(super) fn piece(text: &str) -> Html {
     marked(text, |_| false)
 }
 
 /// Text with its line feeds and tabs, for an element that keeps them.
-pub(super) fn lines(text: &str) -> Markup {
+pub(super) fn lines(text: &str) -> Html {
     marked(text, |character| matches!(character, '\n' | '\t'))
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn plain(text: &str) -> String {
 }
 
 /// A message of the cluster, in which names and commands stand between backticks.
-pub(crate) fn message(text: &str) -> Markup {
+pub(crate) fn message(text: &str) -> Html {
     let is_paired = text.matches('`').count().is_multiple_of(2);
     let mut capital = text.to_owned();
     // An address or the id of a shard keeps its spelling.

@@ -1,6 +1,6 @@
 //! Says which shards are hot, because of which keys, and what helps.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::traffic::{Advice, KeyTraffic, KeysOf, ShardTraffic, StreamTraffic, Traffic};
 use thalweg_client::{StreamMode, StreamName};
 
@@ -20,7 +20,7 @@ pub(crate) async fn fetch(visit: &Visit, stream: &StreamName, keys: KeysOf) -> R
     Ok(visit.client.traffic(stream, if may_read { keys } else { KeysOf::Busiest(0) }).await?)
 }
 
-pub(crate) fn figures(traffic: Traffic) -> Markup {
+pub(crate) fn figures(traffic: Traffic) -> Html {
     html! {
         (parts::figure("Records/s, last minute", units::records_rate(traffic)))
         (parts::figure("Written, last minute", units::bytes_rate(traffic)))
@@ -28,7 +28,7 @@ pub(crate) fn figures(traffic: Traffic) -> Markup {
 }
 
 /// A key that leads to its records.
-pub(crate) fn key_link(stream: &StreamName, key: &str) -> Markup {
+pub(crate) fn key_link(stream: &StreamName, key: &str) -> Html {
     html! { a.key href=(Link::of_stream("records", stream).with("key", key)) { (text::line(key)) } }
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn cause(shard: &ShardTraffic) -> Option<(&KeyTraffic, f64)> {
 }
 
 /// Sentences about a shard whose keys were asked for.
-pub(crate) fn verdict(visit: &Visit, all: &StreamTraffic, shard: &ShardTraffic) -> Markup {
+pub(crate) fn verdict(visit: &Visit, all: &StreamTraffic, shard: &ShardTraffic) -> Html {
     let stream = all.image.stream();
     let content = html! {
         p {

@@ -1,6 +1,6 @@
 //! Numbers, sizes and times for people.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::traffic::Traffic;
 use thalweg_input::{size, time};
 use thalweg_types::UnixMillis;
@@ -75,13 +75,13 @@ pub(crate) fn retention(hours: u32) -> String {
 }
 
 /// An instant to the second, in UTC. The script shows it in the viewer's time zone.
-pub(crate) fn instant(instant: UnixMillis) -> Markup {
+pub(crate) fn instant(instant: UnixMillis) -> Html {
     let text = time::format(instant);
     html! { time datetime=(text) { (text.split('.').next().unwrap_or_default().replace('T', " ")) " UTC" } }
 }
 
 /// The same to the millisecond.
-pub(crate) fn exact_instant(instant: UnixMillis) -> Markup {
+pub(crate) fn exact_instant(instant: UnixMillis) -> Html {
     let text = time::format(instant);
     html! { time.exact datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }
 }

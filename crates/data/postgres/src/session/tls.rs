@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use thalweg_sink::compute;
@@ -48,9 +48,14 @@ fn with_remedy(error: io::Error) -> io::Error {
     }
 }
 
+#[expect(deprecated, reason = "ring lacks post-quantum algorithms, but the node needs it for other cryptography")]
+fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Reads the authorities anew, so that a new one needs no restart.
 fn config(mode: TlsMode) -> ClientConfig {
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("ring has the default versions");
     if mode != TlsMode::VerifyFull {
         return builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer)).with_no_client_auth();
@@ -95,6 +100,6 @@ impl ServerCertVerifier for AnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }

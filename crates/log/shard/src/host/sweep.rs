@@ -53,7 +53,7 @@ pub(super) async fn run(host: Arc<Host>) {
     let mut replicated = host.node.options.memory.count(0);
     let mut scan = Scan::default();
     let mut footprints = BTreeMap::<GroupId, Footprint>::new();
-    for number in 1_u64.. {
+    for number in 1..=u64::MAX {
         ticks.tick().await;
         host.node.steady_clock.start_comparison();
         let replicas = scan.pass(&host);

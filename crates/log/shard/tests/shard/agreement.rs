@@ -337,7 +337,7 @@ async fn an_idle_shard_is_compared_without_an_entry_and_a_busy_one_raises_no_ala
     assert_eq!(log_end(), before);
 
     let writing = async {
-        for sequence in 1.. {
+        for sequence in 1..=u64::MAX {
             append_tagged(&leader, "v", sequence).await.unwrap();
         }
     };

@@ -21,7 +21,7 @@ pub(super) async fn report(client: &Client, args: &TailArgs) -> Infallible {
         let shards = match client.streams().list_shards(&args.stream, ListShards::default()).await {
             Ok(shards) => shards,
             // Each further attempt would add a denial to the audit log.
-            Err(error) if error.reason() == Some(Reason::PermissionDenied) => return std::future::pending().await,
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => std::future::pending().await,
             // The reader itself reports a cluster that does not respond.
             Err(_) => continue,
         };

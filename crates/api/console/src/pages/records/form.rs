@@ -1,11 +1,11 @@
 //! The form that chooses records.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::Image;
 
 use crate::query::Query;
 
-pub(super) fn render(query: &Query, image: &Image) -> Markup {
+pub(super) fn render(query: &Query, image: &Image) -> Html {
     let field = |name: &str, label: &str, value: Option<&str>, example: &str| {
         html! {
             label.shard[matches!(name, "shard" | "partition" | "offset")] { (label) input name=(name) value=[value] placeholder=(example) spellcheck="false" autocomplete="off"; }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client::{Image, ShardId};
 
 use super::partition::Chosen;
@@ -71,7 +71,7 @@ impl Listing<'_> {
         failures
     }
 
-    fn named(&self, shards: &BTreeSet<ShardId>) -> Markup {
+    fn named(&self, shards: &BTreeSet<ShardId>) -> Html {
         let list = parts::shard_list(&self.image.stream().name, &Vec::from_iter(shards.iter().copied()));
         html! { @if shards.len() == 1 { "shard " } @else { "shards " } (list) }
     }
@@ -89,7 +89,7 @@ impl Listing<'_> {
         }
     }
 
-    pub(super) fn render(&self, visit: &Visit) -> Markup {
+    pub(super) fn render(&self, visit: &Visit) -> Html {
         let partition = self.partition.as_ref();
         let newest = visit
             .query
@@ -144,7 +144,7 @@ impl Listing<'_> {
         }
     }
 
-    fn row(&self, visit: &Visit, row: &Row) -> Markup {
+    fn row(&self, visit: &Visit, row: &Row) -> Html {
         let name = &self.image.stream().name;
         let link = record::link(name, row.number, row.packed).with_some("packed", visit.query.get("packed"));
         html! {
@@ -163,7 +163,7 @@ impl Listing<'_> {
     }
 
     /// What was found, and what was read for it.
-    fn summary(&self, count: usize) -> Markup {
+    fn summary(&self, count: usize) -> Html {
         if self.follow_since.is_some() {
             return html! { strong { "Following." } " New records appear at the top. On a busy stream, only some of them are shown." };
         }
@@ -186,7 +186,7 @@ impl Listing<'_> {
         }
     }
 
-    fn other_shards(&self, visit: &Visit) -> Markup {
+    fn other_shards(&self, visit: &Visit) -> Html {
         let (here, end) = (visit.query.link("records").without(&["before", "after"]), self.skipped + self.shards.len());
         Tone::Plain.note(html! {
             "A page reads at most " (SHARDS_MAX) " shards. Showing shards " (self.skipped + 1) " to " (end) " of " (units::number(self.candidates as u64)) ". A search by partition key reads only that key’s shards. "
@@ -195,7 +195,7 @@ impl Listing<'_> {
         })
     }
 
-    fn suggestions(&self, visit: &Visit) -> Markup {
+    fn suggestions(&self, visit: &Visit) -> Html {
         let here = visit.query.link("records").without(&["text", "skip", "everywhere"]);
         Tone::Plain.note(html! {
             "Did you mean the partition key "
@@ -208,7 +208,7 @@ impl Listing<'_> {
     }
 
     /// Why there may be records although none was found.
-    fn hints(&self, visit: &Visit) -> Markup {
+    fn hints(&self, visit: &Visit) -> Html {
         let here: Link = visit.query.link("records").without(&["before", "after", "skip"]);
         let is_read_whole = self.found().all(|found| found.reached.is_none());
         html! {

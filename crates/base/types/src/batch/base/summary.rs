@@ -141,7 +141,7 @@ impl BaseSummary {
             number: from.try_get_u32_le().ok()?,
             record_count: from.try_get_u32_le().ok()?,
             tombstones: from.try_get_u32_le().ok()?,
-            oldest: Some(get_time(from)?).filter(|_| !is_closing),
+            oldest: (!is_closing).then_some(get_time(from)?),
             positions: BasePosition::decode_all(from)?,
             has_all_positions: flags & HAS_ALL_POSITIONS != 0,
             closing: if is_closing { Some(BaseClosing::decode(from)?) } else { None },
