@@ -28,7 +28,9 @@ use crate::job_terms::{self, Terms};
 use crate::leader::hub::Hub;
 use crate::leader::placement::status::PlacementStatus;
 use crate::leader::propose::Proposer;
-use crate::membership::introduction::{SavedRuns, introduce, save_records, save_records_now, settle_missing_runs};
+use crate::membership::introduction::{
+    SavedRuns, fence_if_due, introduce, save_records, save_records_now, settle_missing_runs,
+};
 use crate::membership::past::{self, OwnRun};
 use crate::membership::place::Place;
 use crate::membership::{Refused, recovery, swap};
@@ -151,6 +153,7 @@ impl Controller {
 async fn begin(agent: Agent, introduced: watch::Sender<bool>) {
     let (node, problems) = (agent.node.clone(), agent.problems.clone());
     let recognised = async {
+        fence_if_due(&node).await?;
         recovery::before_groups_open(&node).await?;
         introduce(&node).await
     };

@@ -213,12 +213,17 @@ async fn ask(node: &Node, address: &str, request: &IntroduceRequest) -> Option<I
     (answer.cluster_id == request.cluster_id && !recovery::is_gone(node, answer.node_id, address)).then_some(answer)
 }
 
-/// Fences all replicas if another node knows a later state of this node's data, or has revealed one to the last run.
+/// Writes the fence that the last run did not complete. It comes before a recovery, which may have to lift it.
+pub(crate) async fn fence_if_due(node: &Node) -> Result<(), Refused> {
+    let Some(known) = node.keeper.get().due_fence else { return Ok(()) };
+    fence(node, "another node has seen a later state of this data directory", &[known.into()]).await
+}
+
+/// Fences all replicas if another node knows a later state of this node's data.
 async fn fence_if_behind(node: &Node, answers: &Answers) -> Result<(), Refused> {
-    let Identity { runs, due_fence, .. } = node.keeper.get();
-    let revealed = due_fence.as_ref().map(|_| "another node has seen a later state of this data directory".to_owned());
+    let runs = node.keeper.get().runs;
     let mut found = answers.known.iter().filter_map(|known| missing(&runs, known));
-    let Some(missing) = found.next().or(answers.stranger.clone()).or(revealed) else { return Ok(()) };
+    let Some(missing) = found.next().or(answers.stranger.clone()) else { return Ok(()) };
     if node.place() != Place::Home {
         return Err(Refused(format!(
             "{missing}. This data directory is an older copy of node {}'s directory, and the node's address has \
@@ -226,8 +231,7 @@ async fn fence_if_behind(node: &Node, answers: &Answers) -> Result<(), Refused> 
             node.id()
         )));
     }
-    let known = Vec::from_iter(answers.known.iter().copied().chain(due_fence.map(PeerRecord::from)));
-    fence(node, &missing, &known).await
+    fence(node, &missing, &answers.known).await
 }
 
 /// As [`past::missing`], also for versions that tell no tokens.
