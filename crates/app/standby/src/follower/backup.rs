@@ -53,6 +53,12 @@ impl LoadedStreams {
             Ok(value) => Ok(Some(value)),
         }
     }
+
+    /// Records the results of concurrent loads. A failure of the storage comes last, so that it hides no other.
+    fn tolerate_all<T>(&mut self, mut results: Vec<(&StreamName, Result<T, Failure>)>) -> Result<(), Failure> {
+        results.sort_by_key(|(_, result)| matches!(result, Err(failure) if failure.0.cause == TroubleCause::Storage));
+        results.into_iter().try_for_each(|(name, result)| self.tolerate(name, result).map(drop))
+    }
 }
 
 impl Follower<'_> {
@@ -141,9 +147,7 @@ impl Follower<'_> {
                         names.push(&stream.name);
                     }
                 }
-                for (loaded, name) in join_all(loads).await.into_iter().zip(names) {
-                    outcome.tolerate(name, loaded)?;
-                }
+                outcome.tolerate_all(names.into_iter().zip(join_all(loads).await).collect())?;
             }
         }
         self.streams = read.into_iter().map(|(stream, saved)| (stream.sha256.clone(), saved)).collect();
@@ -321,13 +325,14 @@ mod tests {
 
     #[test]
     fn a_failure_of_the_storage_does_not_hide_one_that_prevents_an_opening() {
-        let reported = |earlier| {
+        use TroubleCause::{Damaged, Incomplete, Storage};
+        let reported = |causes: [TroubleCause; 2]| {
             let (mut outcome, name) = (LoadedStreams { moves: 0, failed: Vec::new() }, "a".parse().unwrap());
-            let mut fail = |cause| outcome.tolerate::<()>(&name, Err(Failure::new(cause, "failed")));
-            assert_eq!(fail(earlier), Ok(None));
-            fail(TroubleCause::Storage).unwrap_err().0.cause
+            let results = causes.map(|cause| (&name, Err::<(), _>(Failure::new(cause, "failed"))));
+            outcome.tolerate_all(results.into()).unwrap_err().0.cause
         };
-        assert_eq!(reported(TroubleCause::Incomplete), TroubleCause::Incomplete);
-        assert_eq!(reported(TroubleCause::Damaged), TroubleCause::Storage);
+        assert_eq!(reported([Incomplete, Storage]), Incomplete);
+        assert_eq!(reported([Storage, Incomplete]), Incomplete);
+        assert_eq!(reported([Damaged, Storage]), Storage);
     }
 }
