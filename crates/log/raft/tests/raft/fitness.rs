@@ -10,6 +10,9 @@ use crate::support::{Cluster, bodies, command, leader_of, put};
 
 /// A group whose leader is node 1, with one record.
 async fn led_by_first(cluster: &Cluster, group: u64) -> Vec<Group> {
+    // Two nodes can elect a leader before the third is connected, and a transfer to that node would be refused.
+    let is_connected = |(from, to)| from == to || cluster.node(from).groups.peers_up().borrow().contains(&NodeId(to));
+    until(|| (1..=3).flat_map(|from| (1..=3).map(move |to| (from, to))).all(is_connected)).await;
     let groups = cluster.open_all(group, &[1, 2, 3]).await;
     let last = put(&leader_of(&groups).await, "before").await;
     in_time(bodies(&groups[0], last)).await;
