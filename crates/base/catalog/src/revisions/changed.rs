@@ -22,6 +22,9 @@ pub fn changed<'a, K: Ord, V: PartialEq>(
 mod tests {
     use std::cell::Cell;
 
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
     use super::*;
 
     /// A value that counts how often one is compared.
@@ -48,6 +51,29 @@ mod tests {
             let keys: Vec<u32> = changed(&before, &after).map(|(key, _, _)| *key).collect();
             assert_eq!(keys, [7, entries / 2, entries]);
             assert!(compared.get() <= 200, "{} comparisons among {entries} entries", compared.get());
+        }
+    }
+
+    proptest! {
+        /// The library skips shared parts of its trees. A change that it missed would never reach other nodes.
+        #[test]
+        fn every_change_is_found(
+            entries in 0u32..3_000,
+            edits in vec((0u32..3_000, 1u32..200, proptest::option::of(0u8..3)), 0..6),
+        ) {
+            let before: OrdMap<u32, u8> = (0..entries).map(|key| (key, 0u8)).collect();
+            let mut after = before.clone();
+            for (first, count, value) in edits {
+                for key in first..first + count {
+                    match value {
+                        Some(value) => after.insert(key, value),
+                        None => after.remove(&key),
+                    };
+                }
+            }
+            let expected = (0..3_200).map(|key| (key, before.get(&key), after.get(&key)));
+            let found = changed(&before, &after).map(|(key, old, new)| (*key, old, new));
+            prop_assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.filter(|(_, old, new)| old != new)));
         }
     }
 }
