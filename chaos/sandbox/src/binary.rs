@@ -19,8 +19,8 @@ fn find() -> PathBuf {
         return named.into();
     }
     let test = std::env::current_exe().expect("a running program has a path");
-    // The test program is in `target/PROFILE/deps`.
-    let profile = test.ancestors().nth(2).expect("tests lie three folders deep").to_path_buf();
+    // The test program is in `target/PROFILE/build/PACKAGE/HASH/out`.
+    let profile = test.ancestors().nth(5).expect("tests lie four folders below their profile");
     let binary = profile.join("thalweg");
     // Cargo lists the sources of a binary only after `cargo build`, so `.ci/tests` says that it is new.
     if std::env::var_os("SERVER_IS_BUILT").is_none() && !is_fresh(&binary) {
