@@ -45,6 +45,8 @@ class Catalog:
         self.port = port
         self.url = f"http://127.0.0.1:{port}"
         self.client = RestCatalog("lake", uri=self.url, **{"py-io-impl": "pyiceberg.io.pyarrow.PyArrowFileIO"})
+        # The servlet asks for `%2E`, which pyiceberg sends as a dot. It accepts the default separator too.
+        self.client._namespace_separator = "\x1f"
 
     def call(self, method, path, body=None):
         with closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_SECONDS)) as connection:
