@@ -47,7 +47,7 @@ class Written:
     end_to_end_ms: tuple[float, float] | None
 
     @staticmethod
-    def from_answer(answer: dict[str, Any]) -> "Written":
+    def from_answer(answer: dict[str, Any]) -> Written:
         """What a load program has answered."""
         ack, end_to_end = answer.get("ack_ms"), answer.get("end_to_end_ms")
         return Written(
