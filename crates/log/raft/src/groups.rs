@@ -316,6 +316,14 @@ impl RaftGroups {
         self.0.node.awake.lock().len()
     }
 
+    /// The awake groups whose replica may lack a committed entry. A follower falls asleep only after it has applied its
+    /// leader's whole log, so this includes every follower that is stuck.
+    pub fn lagging(&self) -> Vec<GroupId> {
+        let mut awake = Vec::from_iter(self.0.node.awake.lock().iter().copied());
+        awake.retain(|id| self.get(*id).is_some_and(|group| group.entries_behind() != Some(0)));
+        awake
+    }
+
     /// Why this node must be restarted; set when a group has stopped by itself.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.node.failure.subscribe()

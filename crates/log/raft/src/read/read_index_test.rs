@@ -96,6 +96,17 @@ async fn a_follower_that_its_leader_does_not_reach_claims_no_newest_entry() {
     assert_eq!(group.entries_behind(), None, "there may be more entries");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_sleeping_follower_lags_once_its_leader_reports_a_commit_that_it_lacks() {
+    let (groups, group) = follower().await;
+    assert_eq!(groups.lagging(), []);
+    group.replica().activity.sleep();
+    let (term, applied) = (group.status().borrow().term, *group.applied().borrow());
+    let news = heartbeat(Vote::new_committed(term, OTHERS[0].0), Some(log_id(term, applied + 1)));
+    group.replica().handle_request(OTHERS[0], Request::Append(group.id(), news)).await;
+    assert_eq!(groups.lagging(), [group.id()]);
+}
+
 /// A node that has restarted sends pings before it has opened its replicas.
 #[tokio::test(start_paused = true)]
 async fn a_follower_claims_no_newest_entry_if_only_the_node_of_its_leader_is_back() {

@@ -1,7 +1,7 @@
 //! Chooses the replicas that a periodic check visits, so that idle replicas cost almost nothing.
 //!
-//! A pass visits the replicas that have changed lately, those that the check has asked to see again, and the next few of
-//! all others.
+//! A pass visits the replicas that lag or have changed lately, those that the check has asked to see again, and the next
+//! few of all others.
 //!
 //! Holds: every replica is visited at least once in [`PASSES_MAX`] passes, so a change that nothing announces is only
 //! noticed late. A node with few replicas visits all of them in each pass.
@@ -32,7 +32,7 @@ struct Changes {
 }
 
 impl ActiveReplicas {
-    /// The replica has applied an entry, or its role or its settings have changed.
+    /// The replica has applied an entry or lacks one, or its role or its settings have changed.
     pub(crate) fn note(&self, group: GroupId) {
         let Changes { sweep, replicas } = &mut *self.0.lock();
         replicas.insert(group, *sweep);

@@ -56,6 +56,8 @@ pub(super) async fn run(host: Arc<Host>) {
     for number in 1..=u64::MAX {
         ticks.tick().await;
         host.node.steady_clock.start_comparison();
+        // A stuck follower applies nothing, so it would otherwise look idle.
+        host.groups.lagging().into_iter().for_each(|group| host.node.active.note(group));
         let replicas = scan.pass(&host);
         host.node.active.count_sweep();
         for replica in &replicas {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{ReplicaReport, ReplicaSpec};
-use thalweg_shard::Replica;
 use thalweg_shard::append::AppendError;
 use thalweg_shard::read::{ReadError, ReadPosition};
+use thalweg_shard::{Replica, Scan};
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId};
 use tokio::sync::watch;
 
@@ -276,4 +276,26 @@ async fn two_hundred_replicas_open_and_lead() {
     let mut observations = cluster.node(1).host.observe();
     let all_ready = observations.wait_for(|all| all.values().filter(|seen| seen.ready).count() == 200);
     tokio::time::timeout(PATIENCE * 3, all_ready).await.expect("all lead in time").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_cannot_advance_is_checked_in_every_pass_among_idle_ones() {
+    const IDLE: u32 = 20;
+    let cluster = Cluster::start(2).await;
+    let host = &cluster.node(1).host;
+    // Node 2 never opens its replica, so the last group has no majority.
+    let stuck = spec(IDLE + 1, &[1, 2]);
+    host.apply_specs((1..=IDLE).map(|shard| spec(shard, &[1])).chain([stuck.clone()]).collect());
+    cluster.replica(1, IDLE + 1).await;
+    let mut scan = Scan::default();
+    let mut short_passes = 0;
+    let checks = async {
+        while short_passes < 2 * IDLE {
+            tokio::time::sleep(options().sweep_interval).await;
+            let pass = scan.next_pass(host);
+            assert!(pass.iter().any(|replica| replica.spec().group == stuck.group));
+            short_passes += u32::from(pass.len() <= 2);
+        }
+    };
+    tokio::time::timeout(PATIENCE, checks).await.expect("the other replicas become idle");
 }
