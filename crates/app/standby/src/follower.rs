@@ -1,12 +1,13 @@
 //! Carries out the phases of a standby: loads each new backup, and opens it when an operator says so.
 //!
 //! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs. [`writer`] tells the
-//! source from its copies, and [`compacted`] finds topics that lack their bases.
+//! source from its copies, and [`compacted`] finds topics that lack their bases. [`refusal`] keeps a promotion refused.
 //!
 //! Holds: shards give up their records with their node only while the backups can be read, or if an operator forces it.
 
 mod backup;
 mod compacted;
+mod refusal;
 mod sealing;
 mod stream;
 mod writer;
@@ -26,6 +27,7 @@ use tracing::warn;
 
 use crate::report::is_overdue;
 use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site, stale};
+use refusal::Refusal;
 use writer::Origin;
 
 /// The bounds of the time between two looks at the storage, which is a tenth of the interval of the backups.
@@ -68,6 +70,7 @@ impl Site {
                 tables: BTreeMap::new(),
                 poll: POLL_FIRST,
                 second_writer: None,
+                refusal: Refusal::recorded_in(&self.catalog()),
             };
             follower.run()
         };
@@ -87,6 +90,7 @@ struct Follower<'a> {
     poll: Duration,
     /// When it last met a backup of a second writer, and why it refused that.
     second_writer: Option<(Instant, Failure)>,
+    refusal: Refusal,
 }
 
 impl Follower<'_> {
@@ -226,6 +230,7 @@ impl Follower<'_> {
     /// Loads what is new for the last time, as far as the storage allows.
     async fn load_last(&mut self) -> Result<(), Failure> {
         let unread = self.load_newest_in_time().await.err();
+        let unread = self.refusal.after(unread);
         let (is_complete, catalog) = (self.standby()?.is_complete(), self.site.catalog());
         let is_stranded = catalog.standby_streams().any(|(source, _)| catalog.stranded_shards(source).next().is_some());
         match unread {
