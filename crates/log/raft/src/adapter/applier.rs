@@ -82,7 +82,7 @@ impl Applier {
     }
 
     /// [`Applier::close`] waits until the result is dropped.
-    fn begin_step(&self) -> io::Result<watch::Receiver<bool>> {
+    pub(crate) fn begin_step(&self) -> io::Result<watch::Receiver<bool>> {
         let step = self.shared.is_closed.subscribe();
         let is_closed = *step.borrow();
         if is_closed { Err(io::Error::other("the group is closed")) } else { Ok(step) }

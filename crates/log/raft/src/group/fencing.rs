@@ -71,7 +71,10 @@ impl ReplicaFence {
             return;
         }
         debug_assert!(!self.core.leads(), "group {}: a fenced replica leads", self.core.id);
+        // Aborting this task does not interrupt it, so it could otherwise remove a fence that is written after the closing.
+        let Ok(step) = self.repairer.applier().begin_step() else { return };
         self.log.lift_fence();
+        drop(step);
         Point::FenceLiftable.pause().await;
         if let Err(error) = self.core.node.flush_store().await {
             return tracing::warn!(

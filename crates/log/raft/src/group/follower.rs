@@ -136,15 +136,21 @@ mod tests {
     use crate::adapter::codec::{Vote, log_id};
     use crate::read::read_index::heartbeat;
     use crate::testing::first_member_of;
+    use crate::{Group, RaftGroups};
 
-    #[tokio::test(start_paused = true)]
-    async fn only_a_reply_that_covers_the_commit_index_lifts_the_fence() {
-        const SETTLED: Duration = Duration::from_secs(1);
+    const SETTLED: Duration = Duration::from_secs(1);
+
+    async fn fenced_member() -> (RaftGroups, Group) {
         let store = Arc::new(MemoryStore::new());
         let log = NodeLog::open(Options::new("wal"), Arc::new(SimDisk::new(1)), store, Driver::Manual).unwrap().0;
         log.group(GroupId(1)).destroy(Box::new(|_| {}));
         log.run_writer_once();
-        let (_groups, group) = first_member_of(log).await;
+        first_member_of(log).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_reply_that_covers_the_commit_index_lifts_the_fence() {
+        let (_groups, group) = fenced_member().await;
         let follower = &group.replica().follower;
         let vote = Vote::new_committed(1, 2);
         let entries = (0..=2).map(|index| Entry::new_blank(log_id(1, index))).collect();
@@ -157,5 +163,14 @@ mod tests {
         follower.handle_append(covering).await;
         tokio::time::sleep(SETTLED).await;
         assert!(!follower.fence.is_fenced());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_closed_replica_leaves_the_fence_of_its_log_in_place() {
+        let (groups, group) = fenced_member().await;
+        let fences = groups.fences();
+        groups.close(group.id()).await;
+        group.replica().fence.persist_lift().await;
+        assert_eq!(groups.fences(), fences);
     }
 }
