@@ -215,6 +215,8 @@ async fn an_old_disk_is_noticed_by_a_node_that_joined_after_its_snapshot() {
     }
     cluster.wait_ready().await.unwrap();
     check(&cluster, &written).await;
+    let identity = std::fs::read_to_string(cluster.node(one).data_dir().join("identity.json")).unwrap();
+    assert!(!identity.contains("fenced_blocks"), "a later snapshot of this disk must not excuse a second loss");
 }
 
 /// The other nodes no longer know of the loss, because they have heard from the run that learned of it.

@@ -43,7 +43,8 @@ pub struct Identity {
     /// as soon as it hears from the present run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_fence: Option<KnownPeer>,
-    /// The blocks that other nodes had seen when the replicas were fenced, oldest first.
+    /// The blocks that other nodes had seen when the replicas were fenced, while the node restarts with that fence. The next
+    /// run removes them, because a snapshot of the disk would excuse a second loss of a block with the same number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fenced_blocks: Vec<u64>,
     /// The peer address at which the cluster accepted the node last.

@@ -26,6 +26,8 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) groups: RaftGroups,
     pub(crate) keeper: Arc<Keeper>,
+    /// The blocks for which this run, or the runs that restarted for a fence just before it, have fenced the replicas.
+    pub(crate) fenced_blocks: Mutex<Vec<u64>>,
     pub(crate) saved_catalog: SavedCatalog,
     /// Where this node starts. At home once its cluster has accepted its address.
     pub(crate) place: Mutex<Place>,

@@ -76,13 +76,14 @@ impl Controller {
     pub fn start(options: Options, parts: Parts) -> io::Result<ControllerHandle> {
         let (keeper, random) = (Keeper::load(parts.identity)?, Random::seeded(parts.seed));
         let (nonce, from_block) = (random.seed(), parts.groups.node_log().durable_block());
-        let run = keeper.update(|identity| {
+        let begun = keeper.update(|identity| {
             identity.starts += 1;
             let run = Run { starts: identity.starts, nonce };
             past::begin(&mut identity.runs, OwnRun::new(run, from_block));
-            run
+            (run, std::mem::take(&mut identity.fenced_blocks))
         });
-        parts.groups.set_run(run.map_err(io::Error::other)?);
+        let (run, fenced_blocks) = begun.map_err(io::Error::other)?;
+        parts.groups.set_run(run);
         parts.groups.set_starting(true);
         let keeper = Arc::new(keeper);
         keeper.get().peers.into_iter().for_each(|known| parts.groups.remember_peer(known.into()));
@@ -97,6 +98,7 @@ impl Controller {
         let node = Arc::new(Node {
             options,
             keeper,
+            fenced_blocks: fenced_blocks.into(),
             saved_catalog: SavedCatalog::load(parts.catalog),
             place: place.into(),
             election_watch: Default::default(),

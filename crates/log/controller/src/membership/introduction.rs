@@ -255,11 +255,9 @@ async fn fence(node: &Node, missing: &str, known: &[PeerRecord]) -> Result<(), R
     );
     let fenced = node.groups.fence_all(node.now().0).await;
     fenced.map_err(|error| Refused(format!("cannot fence the replicas of this node: {error}")))?;
-    let note_fence = |identity: &mut Identity| {
-        identity.due_fence = None;
-        past::note_fence(&mut identity.fenced_blocks, known);
-    };
-    account_for(node, known).and_then(|()| node.keeper.update(note_fence)).map_err(|error| Refused(error.to_string()))
+    past::note_fence(&mut node.fenced_blocks.lock(), known);
+    let saved = account_for(node, known).and_then(|()| node.keeper.update(|identity| identity.due_fence = None));
+    saved.map_err(|error| Refused(error.to_string()))
 }
 
 /// Saves that what `known` tells is settled. Versions that know no runs accept only a later start than the last one, so
@@ -479,6 +477,10 @@ pub(super) async fn fence_and_restart(node: &Arc<Node>, missing: Missing, known:
         node.groups.close_all().await;
         if let Err(Refused(reason)) = fence(&node, &missing.to_string(), &[known]).await {
             error!(reason, "restarting in order to try again");
+        }
+        let fenced_blocks = node.fenced_blocks.lock().clone();
+        if let Err(error) = node.keeper.update(|identity| identity.fenced_blocks = fenced_blocks) {
+            error!(%error, "cannot save the cause of the fence, so the next run may fence the replicas again");
         }
         node.restart.send_replace(true);
     });

@@ -13,7 +13,6 @@ use thalweg_proto::peer::{AdoptRequest, IntroduceRequest};
 use thalweg_types::{Incarnation, NodeId};
 
 use super::{introduction, past, recovery};
-use crate::identity::Identity;
 use crate::node::Node;
 
 /// This node's introduction. A node that is not at its registered address may be a copy, and has none.
@@ -30,7 +29,8 @@ pub(crate) async fn meet(node: Arc<Node>, request: AdoptRequest) {
     if !is_due() || !introduction::answers_at(&node.dialer, Some(&address), caller.token).await || !is_due() {
         return;
     }
-    let Identity { runs, fenced_blocks, .. } = node.keeper.get();
+    let runs = node.keeper.get().runs;
+    let fenced_blocks = node.fenced_blocks.lock().clone();
     let known = introduction::remembered_by(&caller, node.id());
     match known.and_then(|known| Some((past::missing_before_contact(&runs, &fenced_blocks, &known)?, known))) {
         Some((missing, known)) => introduction::fence_and_restart(&node, missing, known).await,
