@@ -21,8 +21,10 @@ use super::results::{Commits, ReadFault, Reads};
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A delay is a fault if it is this many times that of the peers.
 pub(super) const SLOWER_FACTOR: u32 = 4;
-/// A shorter write or round trip is never a fault.
+/// Writes or round trips that are typically shorter are never a fault.
 pub(super) const SLOW_FROM: Duration = Duration::from_millis(100);
+/// Neither are they while a single sample is shorter than this. It is lower, because the delays of a faulty device vary.
+const QUICK_BELOW: Duration = Duration::from_millis(25);
 /// A write that has taken this long is measured although it is not complete.
 const OVERDUE_FROM: Duration = Duration::from_secs(1);
 /// The disk is stalled if a write or a read has taken this long in so many consecutive samples.
@@ -195,7 +197,8 @@ impl Monitor {
 /// A node that was slow stays so until it has drawn level with its peers, so that their spikes do not clear the finding.
 fn is_slow(own: &Delays, of_peers: Option<Duration>, was_slow: bool) -> bool {
     let factor = if was_slow { 1 } else { SLOWER_FACTOR };
-    own.sustained().zip(of_peers).is_some_and(|(own, of_peers)| own >= SLOW_FROM && own > factor * of_peers)
+    own.typical() >= Some(SLOW_FROM)
+        && own.sustained().zip(of_peers).is_some_and(|(own, of_peers)| own >= QUICK_BELOW && own > factor * of_peers)
 }
 
 impl Sample {

@@ -80,6 +80,19 @@ fn only_the_node_with_the_slow_disk_or_the_long_distance_is_slow() {
 }
 
 #[test]
+fn a_disk_whose_writes_vary_is_slow_if_most_are_slow_and_none_is_quick() {
+    let cases = [([200, 60, 150, 180], Slow), ([200, 60, 70, 80], Fit), ([200, 10, 150, 180], Fit)];
+    for (writes_ms, expected) in cases {
+        let varying = |id, sample: &mut Sample, elapsed: Duration| {
+            let write_ms = writes_ms[elapsed.subsec_millis() as usize / 250];
+            sample.pace.slowest = Some(ms(if id == 0 { write_ms } else { 3 }));
+        };
+        assert_eq!(Cluster::of(3).run(4, varying), [Fit; 3], "{writes_ms:?} for a moment");
+        assert_eq!(Cluster::of(3).run(6, varying), [expected, Fit, Fit], "{writes_ms:?}");
+    }
+}
+
+#[test]
 fn reports_from_before_a_common_delay_make_no_node_distant() {
     let mut cluster = Cluster::of(3);
     let before = cluster.conditions.clone();
