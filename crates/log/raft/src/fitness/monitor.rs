@@ -21,9 +21,9 @@ use super::results::{Commits, ReadFault, Reads};
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A delay is a fault if it is this many times that of the peers.
 pub(super) const SLOWER_FACTOR: u32 = 4;
-/// Writes or round trips that are typically shorter are never a fault.
+/// Writes or round trips are a fault only if three quarters of the samples reach this.
 pub(super) const SLOW_FROM: Duration = Duration::from_millis(100);
-/// Neither are they while a single sample is shorter than this. It is lower, because the delays of a faulty device vary.
+/// Every sample must reach this. It is lower, because the delays of a faulty device vary.
 const QUICK_BELOW: Duration = Duration::from_millis(25);
 /// A write that has taken this long is measured although it is not complete.
 const OVERDUE_FROM: Duration = Duration::from_secs(1);
@@ -197,7 +197,7 @@ impl Monitor {
 /// A node that was slow stays so until it has drawn level with its peers, so that their spikes do not clear the finding.
 fn is_slow(own: &Delays, of_peers: Option<Duration>, was_slow: bool) -> bool {
     let factor = if was_slow { 1 } else { SLOWER_FACTOR };
-    own.typical() >= Some(SLOW_FROM)
+    own.mostly_sustained() >= Some(SLOW_FROM)
         && own.sustained().zip(of_peers).is_some_and(|(own, of_peers)| own >= QUICK_BELOW && own > factor * of_peers)
 }
 

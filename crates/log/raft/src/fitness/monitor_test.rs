@@ -81,15 +81,31 @@ fn only_the_node_with_the_slow_disk_or_the_long_distance_is_slow() {
 
 #[test]
 fn a_disk_whose_writes_vary_is_slow_if_most_are_slow_and_none_is_quick() {
-    let cases = [([200, 60, 150, 180], Slow), ([200, 60, 70, 80], Fit), ([200, 10, 150, 180], Fit)];
-    for (writes_ms, expected) in cases {
+    for (period, quick_ms, expected) in [(6, 60, Slow), (2, 60, Fit), (6, 10, Fit)] {
         let varying = |id, sample: &mut Sample, elapsed: Duration| {
-            let write_ms = writes_ms[elapsed.subsec_millis() as usize / 250];
+            let is_quick = (elapsed.as_millis() / SAMPLE_INTERVAL.as_millis()).is_multiple_of(period);
+            let write_ms = if is_quick { quick_ms } else { 200 };
             sample.pace.slowest = Some(ms(if id == 0 { write_ms } else { 3 }));
         };
-        assert_eq!(Cluster::of(3).run(4, varying), [Fit; 3], "{writes_ms:?} for a moment");
-        assert_eq!(Cluster::of(3).run(6, varying), [expected, Fit, Fit], "{writes_ms:?}");
+        assert_eq!(Cluster::of(3).run(4, varying), [Fit; 3]);
+        assert_eq!(Cluster::of(3).run(6, varying), [expected, Fit, Fit], "one in {period} takes {quick_ms} ms");
     }
+}
+
+#[test]
+fn a_spike_does_not_make_a_somewhat_slower_disk_slow() {
+    let lasting = |id, sample: &mut Sample, elapsed| {
+        let is_spike = (ms(10_000)..ms(13_000)).contains(&elapsed);
+        sample.pace.slowest = Some(ms([if is_spike { 200 } else { 30 }, 3, 3][id as usize]));
+    };
+    assert_eq!(Cluster::of(3).run(20, lasting), [Fit; 3]);
+    let single = |id, sample: &mut Sample, elapsed| {
+        if id == 0 {
+            sample.pace.slowest =
+                (elapsed == ms(16_000)).then_some(ms(120)).or((elapsed < ms(9_000)).then_some(ms(30)));
+        }
+    };
+    assert_eq!(Cluster::of(3).run(20, single), [Fit; 3]);
 }
 
 #[test]

@@ -34,8 +34,20 @@ impl Delays {
 
     /// The delay below which no measurement has been for a while.
     pub(super) fn sustained(&self) -> Option<Duration> {
+        self.lasting()?.first().copied()
+    }
+
+    /// The delay that three quarters of those measurements have reached.
+    pub(super) fn mostly_sustained(&self) -> Option<Duration> {
+        self.lasting().map(|delays| delays[delays.len() / 4])
+    }
+
+    /// The measurements that a sustained delay needs, the shortest first. `None` if there are too few.
+    fn lasting(&self) -> Option<Vec<Duration>> {
         let count = (self.newest().count() + 1).max(SUSTAINED_SAMPLES);
-        self.0.iter().take(count).map(|(_, delay)| *delay).min().filter(|_| self.0.len() >= count)
+        let mut delays = Vec::from_iter(self.0.iter().take(count).map(|(_, delay)| *delay));
+        delays.sort_unstable();
+        (delays.len() == count).then_some(delays)
     }
 
     /// When a delay rises, this follows in half the time that [`Self::sustained`] needs.
