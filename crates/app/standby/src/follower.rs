@@ -60,7 +60,10 @@ impl Site {
             Some(Task { from: from.clone(), since: *since, phase: *phase, is_forced: *is_forced })
         };
         let loaded = Loaded::default();
+        // It outlasts a follower, because the command that begins a promotion clears the reported failure.
+        let refusal = Refusal::default();
         let work = |task| {
+            refusal.recall(self.catalog().closed_standby().and_then(|standby| standby.trouble.as_ref()));
             let follower = Follower {
                 site: &self,
                 task,
@@ -70,11 +73,11 @@ impl Site {
                 tables: BTreeMap::new(),
                 poll: POLL_FIRST,
                 second_writer: None,
-                refusal: Refusal::recorded_in(&self.catalog()),
+                refusal: &refusal,
             };
             follower.run()
         };
-        self.node.while_leading(due, work, || ()).await;
+        self.node.while_leading(due, work, || refusal.clear()).await;
     }
 }
 
@@ -90,7 +93,7 @@ struct Follower<'a> {
     poll: Duration,
     /// When it last met a backup of a second writer, and why it refused that.
     second_writer: Option<(Instant, Failure)>,
-    refusal: Refusal,
+    refusal: &'a Refusal,
 }
 
 impl Follower<'_> {
@@ -98,7 +101,7 @@ impl Follower<'_> {
         let mut failures = 0;
         loop {
             let done = match self.task.phase {
-                StandbyPhase::Following => self.follow().await,
+                StandbyPhase::Following => self.follow().await.map_err(|failure| self.refusal.after(failure)),
                 StandbyPhase::Opening => self.load_last().await.map(|()| None),
                 StandbyPhase::Sealing | StandbyPhase::Open => self.seal().await.map(|()| None),
             };
@@ -151,6 +154,7 @@ impl Follower<'_> {
                 .map_or(POLL_MAX, |secs| Duration::from_secs(secs.into()) / 10)
                 .clamp(POLL_MIN, POLL_MAX);
             self.load_if_needed(&store, backup).await?;
+            self.refusal.clear();
         }
         self.second_writer.take_if(|(met, _)| met.elapsed() >= SECOND_WRITER_REPORTED);
         let second_writer = self.second_writer.as_ref().map(|(_, failure)| failure.clone());
@@ -229,8 +233,7 @@ impl Follower<'_> {
 
     /// Loads what is new for the last time, as far as the storage allows.
     async fn load_last(&mut self) -> Result<(), Failure> {
-        let unread = self.load_newest_in_time().await.err();
-        let unread = self.refusal.after(unread);
+        let unread = self.load_newest_in_time().await.err().map(|failure| self.refusal.after(failure));
         let (is_complete, catalog) = (self.standby()?.is_complete(), self.site.catalog());
         let is_stranded = catalog.standby_streams().any(|(source, _)| catalog.stranded_shards(source).next().is_some());
         match unread {
@@ -255,6 +258,7 @@ impl Follower<'_> {
         let store = self.site.store(&self.task.from)?;
         let newest = in_opening_time(self.look(&store)).await?;
         self.load_if_needed(&store, newest.backup.as_ref().ok_or_else(no_backup)?).await?;
+        self.refusal.clear();
         newest.unreadable.map_or(Ok(()), |error| Err(Failure::new(TroubleCause::Damaged, error.to_string())))
     }
 }

@@ -1,61 +1,72 @@
-//! Keeps a promotion refused while the storage is down. Pure.
+//! Remembers that a backup does not fit into the standby, until a backup has been loaded.
 //!
-//! A standby may open without its storage. But an attempt that cannot read the storage does not show that the cause of an
-//! earlier refusal is gone, and the operator has been told that only `--force` accepts that loss.
+//! A standby may open although its storage is lost or damaged. But an attempt that fails for such a reason does not show
+//! that the standby has room now, and only `--force` accepts the loss of a stream that did not fit.
+//!
+//! Holds: while a refusal stands, every failure is reported as one. The next leader therefore finds it in the catalog.
 
-use thalweg_catalog::{Catalog, TroubleCause};
+use parking_lot::Mutex;
+use thalweg_catalog::{BackupTrouble, TroubleCause};
 
 use crate::Failure;
 
-/// The failure of the last attempt that read the storage, if it found that the standby would lose records.
+/// The last failure that showed that the standby would open without some records.
 #[derive(Debug, Default)]
-pub(super) struct Refusal(Option<Failure>);
+pub(super) struct Refusal(Mutex<Option<Failure>>);
 
 impl Refusal {
-    /// The refusal that an earlier leader of the controller has reported.
-    pub(super) fn recorded_in(catalog: &Catalog) -> Refusal {
-        let trouble = catalog.closed_standby().and_then(|standby| standby.trouble.clone());
-        Refusal(trouble.filter(|trouble| trouble.cause == TroubleCause::Incomplete).map(Failure))
+    /// Continues the refusal that an earlier leader of the controller has reported.
+    pub(super) fn recall(&self, reported: Option<&BackupTrouble>) {
+        if let Some(trouble) = reported.filter(|trouble| trouble.cause == TroubleCause::Incomplete) {
+            self.0.lock().get_or_insert_with(|| Failure(trouble.clone()));
+        }
+    }
+
+    pub(super) fn clear(&self) {
+        *self.0.lock() = None;
     }
 
     /// Notes the failure of an attempt, and returns the failure by which that attempt is judged.
-    pub(super) fn after(&mut self, failure: Option<Failure>) -> Option<Failure> {
-        match (&failure, &self.0) {
-            (Some(Failure(latest)), Some(Failure(refusal))) if latest.cause == TroubleCause::Storage => {
-                let text = format!("{}; the backups cannot be read now: {}", refusal.text, latest.text);
-                return Some(Failure::new(TroubleCause::Incomplete, text));
+    pub(super) fn after(&self, failure: Failure) -> Failure {
+        match &mut *self.0.lock() {
+            refusal if failure.0.cause == TroubleCause::Incomplete => refusal.insert(failure).clone(),
+            Some(Failure(refusal)) => {
+                let text = format!("{}; the last attempt failed for another reason: {}", refusal.text, failure.0.text);
+                Failure::new(TroubleCause::Incomplete, text)
             }
-            (Some(Failure(latest)), _) if latest.cause == TroubleCause::Cluster => {}
-            _ => self.0 = failure.clone().filter(|failure| failure.0.cause == TroubleCause::Incomplete),
+            None => failure,
         }
-        failure
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use TroubleCause::{Cluster, Damaged, Incomplete, Storage};
+    use TroubleCause::{Cluster, Damaged, Incomplete, NoBackup, OtherCluster, Storage};
 
     use super::*;
 
-    /// Whether the last of these attempts prevents the opening.
-    fn is_refused(attempts: &[Option<TroubleCause>]) -> bool {
-        let mut refusal = Refusal::default();
-        let judge = |_, cause: &Option<TroubleCause>| refusal.after(cause.map(|cause| Failure::new(cause, "failed")));
-        attempts.iter().fold(None, judge).is_some_and(|failure| failure.prevents_opening())
+    const OTHERS: [TroubleCause; 5] = [Storage, Damaged, Cluster, NoBackup, OtherCluster];
+
+    fn judged(refusal: &Refusal, cause: TroubleCause) -> TroubleCause {
+        refusal.after(Failure::new(cause, "failed")).0.cause
     }
 
     #[test]
-    fn an_outage_of_the_storage_does_not_end_a_refusal() {
-        assert!(is_refused(&[Some(Incomplete), Some(Storage), Some(Storage)]));
-        assert!(is_refused(&[Some(Incomplete), Some(Cluster), Some(Storage)]));
+    fn only_a_loaded_backup_ends_a_refusal() {
+        let refusal = Refusal::default();
+        judged(&refusal, Incomplete);
+        assert_eq!(OTHERS.map(|cause| judged(&refusal, cause)), [Incomplete; 5]);
+        refusal.clear();
+        assert_eq!(OTHERS.map(|cause| judged(&refusal, cause)), OTHERS);
     }
 
     #[test]
-    fn a_standby_opens_without_its_storage_unless_a_refusal_stands() {
-        assert!(!is_refused(&[Some(Storage)]));
-        assert!(!is_refused(&[Some(Cluster), Some(Storage)]));
-        assert!(!is_refused(&[Some(Incomplete), None, Some(Storage)]));
-        assert!(!is_refused(&[Some(Incomplete), Some(Damaged), Some(Storage)]));
+    fn the_next_leader_continues_a_refusal_and_no_other_failure() {
+        for (first, expected) in [(Incomplete, Incomplete), (Damaged, Storage)] {
+            let (earlier, next) = (Refusal::default(), Refusal::default());
+            judged(&earlier, first);
+            next.recall(Some(&earlier.after(Failure::new(Cluster, "a node is down")).0));
+            assert_eq!(judged(&next, Storage), expected);
+        }
     }
 }
