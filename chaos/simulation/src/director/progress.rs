@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_checker::progress::RECOVERY_MS;
+use thalweg_checker::progress::{RECOVERY_MS, STALL_MS};
 use thalweg_raft::GroupStatus;
 use thalweg_storage::StorageError;
 use thalweg_types::{GroupId, NodeId};
@@ -18,6 +18,8 @@ use crate::workload::stream;
 pub(super) struct Watch {
     /// The highest term of each group that has had a leader.
     terms: BTreeMap<GroupId, u64>,
+    /// When each group was first seen with a leader.
+    first_led_ms: BTreeMap<GroupId, u64>,
     /// Whether a node has had no room for any entry. Full disks are no longer equal then, and leaders may have to move.
     has_run_out_of_room: bool,
     /// The probes that were reported as late, with the number of the event.
@@ -57,7 +59,9 @@ impl Director {
             violated("steady leaders", format!("elections in {elections:?}, although all nodes have the fault"));
         }
         if progress::requires_hand_over(fault.kind) && is_alone && lasted_ms > RECOVERY_MS {
-            let is_unfit = |group| fault.kind != FaultKind::OldKeyFile || self.needs_key(group);
+            // A replica can declare that it lacks a key only once it exists, so it may win the first election of a new shard.
+            let is_old = |group| self.progress.first_led_ms.get(&group).is_some_and(|since| now >= since + STALL_MS);
+            let is_unfit = |group| fault.kind != FaultKind::OldKeyFile || (self.needs_key(group) && is_old(group));
             let mut replicas = statuses(self.world.machine(fault.node)).into_iter();
             if let Some((group, _)) = replicas.find(|(group, status)| status.leading && is_unfit(*group)) {
                 violated("hand-over", format!("the node leads group {group}"));
@@ -91,10 +95,12 @@ impl Director {
 
     /// The groups whose term has risen since the last call.
     fn new_terms(&mut self) -> Vec<GroupId> {
+        let now = self.now();
         let mut risen = Vec::new();
         for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine)) {
             if status.leading {
                 self.progress.terms.entry(group).or_insert(status.term);
+                self.progress.first_led_ms.entry(group).or_insert(now);
             }
             if let Some(term) = self.progress.terms.get_mut(&group).filter(|term| status.term > **term) {
                 *term = status.term;
