@@ -115,8 +115,8 @@ mod tests {
 
     #[test]
     fn the_files_of_all_libraries_are_read_alike() {
-        let folder =
-            std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/clients/conformance/credentials");
+        let folder = std::path::PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this"))
+            .join("../../../tests/clients/conformance/credentials");
         let read = |name: &str| decode(&std::fs::read(folder.join(name)).unwrap()).unwrap();
         for row in read("expected.tsv").lines() {
             let mut cells = row.split('\t').map(str::to_owned);
