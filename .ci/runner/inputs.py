@@ -18,16 +18,33 @@ from jobs import Job
 SOURCES = (
     "*.rs",
     ".ci/flaky-tests.txt",
+    # What the runner decides about a job is in the job's command and environment.
+    ".ci/runner/*",
     ".github/*",
     "ARCHITECTURE.md",
     "chaos/*.md",
     "docs/CONTRIBUTING.md",
     "docs/decisions/*",
     "docs/internals/*",
+    "docs/known-issues.md",
     "docs/performance.md",
 )
-# The test modules of a Python suite. No suite imports those of another folder.
-TEST_MODULE = re.compile(r"(tests/\w+)/test_\w+\.py")
+# The files of a folder of tests are inputs only of that folder's jobs.
+TEST_FILE = re.compile(r"(tests/[^/]+)/.*")
+# The exceptions to both rules: suites in other folders use these files too.
+SHARED = (
+    ".ci/runner/conda.py",
+    "tests/chart/helm/*",
+    "tests/clients/conformance/credentials/*",
+    "tests/clients/firehose/*.py",
+    "tests/clients/groups/requirements.txt",
+    "tests/clients/kcl/src/*",
+    "tests/clients/terraform/*",
+    "tests/kafka/build-java",
+    "tests/support/*",
+    "tests/system/upgrades",
+    "tests/tables/iceberg_catalog/*",
+)
 # The beginnings of the environment variables that change what tests do.
 SETTINGS = ("AGEING_", "CASES", "PROPTEST_", "SEEDS", "SOAK", "THALWEG_")
 # These only say how tools and programs are obtained.
@@ -35,12 +52,16 @@ NO_SETTINGS = ("THALWEG_NO_INSTALL", "THALWEG_RELEASES")
 BLOCK_BYTES = 2**20
 
 
-def may_read(file: str, reads_sources: bool, python_folder: str) -> bool:
-    if reads_sources:
+def may_read(file: str, reads_sources: bool, tests_folder: str) -> bool:
+    if reads_sources or matches(file, SHARED):
         return True
-    if module := TEST_MODULE.fullmatch(file):
-        return module[1] == python_folder
-    return not any(fnmatch.fnmatchcase(file, pattern) for pattern in SOURCES)
+    if (test_file := TEST_FILE.fullmatch(file)) and test_file[1] != tests_folder:
+        return False
+    return not matches(file, SOURCES)
+
+
+def matches(file: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatch.fnmatchcase(file, pattern) for pattern in patterns)
 
 
 class Inputs:
@@ -57,7 +78,7 @@ class Inputs:
         self.digests: dict[tuple[int, ...], str] = {}
 
     def fingerprint(self, job: Job) -> str:
-        kind = (job.reads_sources, job.python_folder)
+        kind = (job.reads_sources, job.python_folder or os.path.relpath(job.folder))
         if kind not in self.selections:
             self.selections[kind] = [file for file in self.files if may_read(file, *kind)]
         contents = [(file, self.digest(file)) for file in (*job.programs, *self.selections[kind])]

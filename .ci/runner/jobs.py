@@ -61,7 +61,7 @@ class Job:
     programs: tuple[str, ...] = ()
     # It may read or compile any file of the checkout, including Rust code.
     reads_sources: bool = True
-    # The folder from which pytest collects its tests.
+    # The folder of its Python tests. The tests of a Rust program are in `folder`.
     python_folder: str = ""
     # The folder below Cargo's target folder into which it writes the logs of its nodes, if it has one.
     results: str = ""

@@ -439,7 +439,7 @@ def arguments() -> argparse.Namespace:
     test.add_argument("--optimised", action="store_true", help="further suites use the optimised build")
     everything = commands.add_parser("all", help="that and every suite; a skip or a retry is a failure")
     everything.add_argument("--resume", action="store_true", help="skip the jobs that have passed with the same inputs")
-    everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="`make test` and these")
+    everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="only these suites")
     commands.add_parser("list", help="list the suites")
     gate = commands.add_parser("gate", help="the stages of the gate that follow `make verify`")
     gate.add_argument("--began", type=float, default=time.time(), metavar="UNIX_SECONDS")
@@ -465,7 +465,7 @@ def main(asked: argparse.Namespace) -> bool:
         only=tuple(asked.jobs),
     )
     if options.is_test_all:
-        return test_all(cache, options, [*MAKE_TEST, *named(asked.suites)])
+        return test_all(cache, options, named(asked.suites))
     os.environ["PROPTEST_RNG_SEED"] = os.environ.get("PROPTEST_RNG_SEED") or cargo.fixed_seed()
     run = Run(cache / "tests", options)
     match asked.command:

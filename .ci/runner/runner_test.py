@@ -437,8 +437,8 @@ class Resumption(WithFiles):
             self.assertEqual(main.seed_of_test_all(memory, resume=True), "7")
 
     def test_a_file_is_an_input_unless_a_rule_excludes_it(self):
-        read = ["Makefile", "docs/using/tests.md", "new/file", "tests/kafka/test_a.py", "tests/sql/shop.py"]
-        unread = ["crates/log/wal/src/lib.rs", "docs/internals/testing.md", "tests/sql/test_a.py"]
+        read = ["Makefile", "docs/using/tests.md", "new/file", "tests/kafka/test_a.py", "tests/support/ports.py"]
+        unread = ["crates/log/wal/src/lib.rs", "docs/internals/testing.md", "tests/sql/shop.py", "tests/kafka/a.rs"]
         for reads_sources, expected in [(False, read), (True, read + unread)]:
             self.assertEqual(
                 [one for one in read + unread if inputs.may_read(one, reads_sources, "tests/kafka")], expected

@@ -387,6 +387,7 @@ SUITES = (
                 "kubernetes",
                 ("make", "--no-print-directory", "kubernetes", f"ARGS={KUBERNETES_BEHAVIOURS}"),
                 alone=True,
+                python_folder="tests/kubernetes",
             ),
         ),
         reads_sources=False,
