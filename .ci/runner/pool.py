@@ -65,11 +65,14 @@ class Load:
 
 
 def cpu_ticks() -> tuple[int, int]:
-    """The busy time and the total time of all cores since the machine started."""
+    """The busy time and the total time of all cores since the machine started.
+
+    Work with a lowered priority, such as a search under `nice`, gives way to the jobs, so it does not count as busy.
+    """
     with Path("/proc/stat").open() as stat:
         ticks = [int(field) for field in stat.readline().split()[1:9]]
-    idle, waiting_for_disk = ticks[3:5]
-    return sum(ticks) - idle - waiting_for_disk, sum(ticks)
+    _user, nice, _system, idle, waiting_for_disk = ticks[:5]
+    return sum(ticks) - nice - idle - waiting_for_disk, sum(ticks)
 
 
 def may_start(job: Job, running: Sequence[Job], at_once: int, load: Load) -> bool:
