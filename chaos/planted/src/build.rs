@@ -14,7 +14,9 @@ use serde_json::Value;
 use crate::defects::Defect;
 use crate::layers::PACKAGES;
 
+const NODE: &str = "thalweg";
 const SIMULATION: &str = "thalweg-simulation";
+const SIMULATOR: &str = "thalweg-simulate";
 const CRASH: &str = "thalweg-crash";
 
 /// A test program of a package.
@@ -78,11 +80,12 @@ impl Tree {
     }
 
     /// Builds the simulator and the crash suite with the defects, in the optimised profile
-    /// `simulation`. One cargo command builds both, so their dependencies are compiled once.
+    /// `simulation`. The node is selected but not built: that gives the dependencies the features
+    /// of the ordinary optimised build, so they are not compiled again.
     pub(crate) fn programs(&self) -> anyhow::Result<Programs> {
         let mut build = self.cargo();
-        build.args(["build", "--profile", "simulation", "-p", SIMULATION, "-p", CRASH]);
-        build.arg("--message-format=json");
+        build.args(["build", "--profile", "simulation", "-p", NODE, "-p", SIMULATION, "-p", CRASH]);
+        build.args(["--bin", SIMULATOR, "--bin", CRASH, "--message-format=json"]);
         let messages =
             messages_of(build).context("the simulator or the crash suite does not build with its defects")?;
         let built: Vec<PathBuf> = messages.iter().filter_map(executable).collect();
@@ -90,7 +93,7 @@ impl Tree {
             let path = built.iter().find(|path| path.file_name().is_some_and(|file| file == name));
             set_aside(path.with_context(|| format!("cargo reported no program `{name}`"))?)
         };
-        Ok(Programs { simulation: named("thalweg-simulate")?, crash: named(CRASH)? })
+        Ok(Programs { simulation: named(SIMULATOR)?, crash: named(CRASH)? })
     }
 }
 
