@@ -1,4 +1,4 @@
-//! A standby that loses a node, a source that is set back, and a remainder that is interrupted.
+//! A standby that loses a node or lacks room, a source that is set back, and a remainder that is interrupted.
 
 use super::*;
 use crate::rollback::snapshot;
@@ -62,6 +62,41 @@ async fn a_standby_that_is_forced_open_without_some_shards_gets_their_records_as
     assert_eq!(remainder(&a, &b, &orders(), true).await, lacking as u64);
     assert_eq!(by_key(&all(&b, &orders()).await), by_key(&of_a));
     removal.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_without_room_for_a_stream_opens_only_by_force_although_its_backups_disappear() {
+    let bucket = Bucket::in_memory().await;
+    let (mut site_a, a) = site(1, &bucket).await;
+    let small = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1).set("THALWEG_MEMORY_BYTES", "256MiB");
+    let mut site_b = TestCluster::start(small.set("THALWEG_OUTGOING_HOSTS", "127.0.0.1")).await.unwrap();
+    let b = site_b.client().with_request_timeout(PATIENCE);
+    bucket.connect(&b).await;
+    site_a.create_stream(&orders(), 1).await.unwrap();
+    a.standby().set_schedule(location(&bucket), Some(SECOND), None).await.unwrap();
+    b.standby().follow(location(&bucket), None).await.unwrap();
+    caught_up(&b).await;
+
+    // A node with 256 MiB has room for 512 replicas.
+    site_a.create_stream(&"wide".parse().unwrap(), 512).await.unwrap();
+    let lacks_room = |it: &StandbyDescription| it.failure.as_ref().is_some_and(|failure| failure.cause == "incomplete");
+    let loaded = standby_is(&b, "it has no room", lacks_room).await.loaded_backup;
+    site_a.kill_all().unwrap();
+    let backups = bucket.names("/backups/").await;
+    for newer in &backups[backups.iter().rposition(|name| name.contains(&loaded)).unwrap() + 1..] {
+        bucket.take(newer).await;
+    }
+    for gate in [Gate::Open, Gate::Hangs] {
+        bucket.set(gate);
+        // The command clears the reported failure, and the restart clears what the node remembers.
+        b.standby().begin_open(false).await.unwrap();
+        site_b.kill_all().unwrap();
+        site_b.restart_all().await.unwrap();
+        let judged = standby_is(&b, "it decides", |it| lacks_room(it) || it.state() == StandbyState::Open).await;
+        assert_eq!(judged.state(), StandbyState::Opening);
+    }
+    let opened = open(&b, true).await;
+    assert!(!opened.complete && opened.unread.contains("wide"), "{opened:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,13 +1,12 @@
 //! Carries out the phases of a standby: loads each new backup, and opens it when an operator says so.
 //!
 //! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs. [`writer`] tells the
-//! source from its copies, and [`compacted`] finds topics that lack their bases. [`refusal`] keeps a promotion refused.
+//! source from its copies, and [`compacted`] finds topics that lack their bases.
 //!
 //! Holds: shards give up their records with their node only while the backups can be read, or if an operator forces it.
 
 mod backup;
 mod compacted;
-mod refusal;
 mod sealing;
 mod stream;
 mod writer;
@@ -20,14 +19,13 @@ use parking_lot::Mutex;
 use thalweg_backup::Backup;
 use thalweg_backup::follow::{Finder, LoadedUntil, Newest, SavedStream};
 use thalweg_backup::location::Store;
-use thalweg_catalog::{Catalog, Standby, StandbyChange, StandbyPhase, StorageAddress, TroubleCause};
+use thalweg_catalog::{Catalog, FeatureLevel, Standby, StandbyChange, StandbyPhase, StorageAddress, TroubleCause};
 use thalweg_types::{GroupId, StreamId, UnixMillis};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::report::is_overdue;
 use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site, stale};
-use refusal::Refusal;
 use writer::Origin;
 
 /// The bounds of the time between two looks at the storage, which is a tenth of the interval of the backups.
@@ -60,10 +58,7 @@ impl Site {
             Some(Task { from: from.clone(), since: *since, phase: *phase, is_forced: *is_forced })
         };
         let loaded = Loaded::default();
-        // It outlasts a follower, because the command that begins a promotion clears the reported failure.
-        let refusal = Refusal::default();
         let work = |task| {
-            refusal.recall(self.catalog().closed_standby().and_then(|standby| standby.trouble.as_ref()));
             let follower = Follower {
                 site: &self,
                 task,
@@ -73,11 +68,10 @@ impl Site {
                 tables: BTreeMap::new(),
                 poll: POLL_FIRST,
                 second_writer: None,
-                refusal: &refusal,
             };
             follower.run()
         };
-        self.node.while_leading(due, work, || refusal.clear()).await;
+        self.node.while_leading(due, work, || ()).await;
     }
 }
 
@@ -93,7 +87,6 @@ struct Follower<'a> {
     poll: Duration,
     /// When it last met a backup of a second writer, and why it refused that.
     second_writer: Option<(Instant, Failure)>,
-    refusal: &'a Refusal,
 }
 
 impl Follower<'_> {
@@ -101,7 +94,10 @@ impl Follower<'_> {
         let mut failures = 0;
         loop {
             let done = match self.task.phase {
-                StandbyPhase::Following => self.follow().await.map_err(|failure| self.refusal.after(failure)),
+                StandbyPhase::Following => match self.follow().await {
+                    Ok(remark) => Ok(self.or_refusal(remark)),
+                    Err(failure) => Err(after_refusal(self.refusal(), failure)),
+                },
                 StandbyPhase::Opening => self.load_last().await.map(|()| None),
                 StandbyPhase::Sealing | StandbyPhase::Open => self.seal().await.map(|()| None),
             };
@@ -139,6 +135,15 @@ impl Follower<'_> {
         standby.ok_or_else(|| Failure::new(TroubleCause::Cluster, "the cluster is no longer a standby"))
     }
 
+    fn refusal(&self) -> Option<Failure> {
+        self.standby().ok()?.refusal.map(Failure)
+    }
+
+    /// How an attempt is judged. It also fails if it has only found an older backup than the one that did not fit.
+    fn or_refusal(&self, failure: Option<Failure>) -> Option<Failure> {
+        failure.map(|failure| after_refusal(self.refusal(), failure)).or_else(|| self.refusal())
+    }
+
     /// The time of the newest backup that was loaded as a whole.
     fn loaded_at(&self) -> Result<Option<UnixMillis>, Failure> {
         Ok(self.standby()?.loaded.map(|loaded| loaded.created_at))
@@ -154,7 +159,6 @@ impl Follower<'_> {
                 .map_or(POLL_MAX, |secs| Duration::from_secs(secs.into()) / 10)
                 .clamp(POLL_MIN, POLL_MAX);
             self.load_if_needed(&store, backup).await?;
-            self.refusal.clear();
         }
         self.second_writer.take_if(|(met, _)| met.elapsed() >= SECOND_WRITER_REPORTED);
         let second_writer = self.second_writer.as_ref().map(|(_, failure)| failure.clone());
@@ -201,7 +205,16 @@ impl Follower<'_> {
             return Err(Failure::new(TroubleCause::NoBackup, text));
         };
         self.check_writer(store, backup, &standby).await?;
-        self.load(store, backup, time).await
+        let loaded = self.load(store, backup, time).await;
+        if let Err(Failure(why)) = &loaded
+            && why.cause == TroubleCause::Incomplete
+            && !is_loaded
+            && standby.refusal.as_ref() != Some(why)
+            && catalog.feature_level() >= FeatureLevel::STANDBY_REFUSALS
+        {
+            self.site.change_standby(StandbyChange::NoteRefusal { backup: time, why: why.clone() }).await?;
+        }
+        loaded
     }
 
     /// Refuses a backup that a second cluster has written under the id of the source.
@@ -233,7 +246,8 @@ impl Follower<'_> {
 
     /// Loads what is new for the last time, as far as the storage allows.
     async fn load_last(&mut self) -> Result<(), Failure> {
-        let unread = self.load_newest_in_time().await.err().map(|failure| self.refusal.after(failure));
+        let failure = self.load_newest_in_time().await.err();
+        let unread = self.or_refusal(failure);
         let (is_complete, catalog) = (self.standby()?.is_complete(), self.site.catalog());
         let is_stranded = catalog.standby_streams().any(|(source, _)| catalog.stranded_shards(source).next().is_some());
         match unread {
@@ -258,7 +272,6 @@ impl Follower<'_> {
         let store = self.site.store(&self.task.from)?;
         let newest = in_opening_time(self.look(&store)).await?;
         self.load_if_needed(&store, newest.backup.as_ref().ok_or_else(no_backup)?).await?;
-        self.refusal.clear();
         newest.unreadable.map_or(Ok(()), |error| Err(Failure::new(TroubleCause::Damaged, error.to_string())))
     }
 }
@@ -267,6 +280,17 @@ async fn in_opening_time<T>(read: impl Future<Output = Result<T, Failure>>) -> R
     let silent =
         |_| Failure::new(TroubleCause::Storage, format!("the storage did not respond within {OPENING_PATIENCE:?}"));
     timeout(OPENING_PATIENCE, read).await.map_err(silent)?
+}
+
+/// A failure for another reason, such as a lost storage, does not show that the standby has room now.
+fn after_refusal(refusal: Option<Failure>, failure: Failure) -> Failure {
+    match refusal {
+        Some(Failure(refusal)) if failure.0.cause != TroubleCause::Incomplete => {
+            let text = format!("{}; the last attempt failed for another reason: {}", refusal.text, failure.0.text);
+            Failure::new(TroubleCause::Incomplete, text)
+        }
+        _ => failure,
+    }
 }
 
 fn incomplete(failure: &Failure) -> Failure {

@@ -49,6 +49,10 @@ impl Catalog {
                 self.loading_from(*backup)?;
                 self.edit_standby(.., |standby| standby.position_warning.clone_from(warning))
             }
+            StandbyChange::NoteRefusal { backup, why } => {
+                self.loading_from(*backup)?;
+                self.edit_standby(.., |standby| standby.refusal = Some(why.clone()))
+            }
             StandbyChange::NoteWriter { backup, writer } => {
                 let known = self.loading_from(*backup)?.writer;
                 if known.is_some_and(|known| known.current == *writer) {
@@ -81,6 +85,7 @@ impl Catalog {
                 self.edit_standby(.., |standby| {
                     standby.loaded = Some(backup.clone());
                     standby.tables = tables.clone();
+                    standby.refusal = None;
                     standby.reloading_from.take_if(|_| standby.moves == *moves);
                 })
             }
@@ -90,7 +95,7 @@ impl Catalog {
                 if standby.phase != Opening {
                     return Ok(Applied::Unchanged);
                 }
-                if !standby.is_complete() && !standby.is_forced {
+                if (!standby.is_complete() || standby.refusal.is_some()) && !standby.is_forced {
                     return Err(SiteProblem::Incomplete.into());
                 }
                 self.edit_standby(.., |standby| {
@@ -163,6 +168,7 @@ impl Catalog {
             stale: StaleStreams::default(),
             writer: None,
             position_warning: None,
+            refusal: None,
         };
         check_cluster(&standby, cluster)?;
         self.standby = Some(Arc::new(standby));

@@ -122,6 +122,9 @@ impl FeatureLevel {
     /// A committed Kafka offset has a leader epoch.
     pub const COMMIT_EPOCHS: FeatureLevel = FeatureLevel(7);
 
+    /// A standby records that it had no room for a backup.
+    pub const STANDBY_REFUSALS: FeatureLevel = FeatureLevel(7);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(7);
 

@@ -189,6 +189,7 @@ impl StandbyChange {
             | StandbyChange::SetOffsetGap { .. }
             | StandbyChange::NoteWriter { .. }
             | StandbyChange::NotePositions { .. }
+            | StandbyChange::NoteRefusal { .. }
             | StandbyChange::Define { .. }
             | StandbyChange::Move { .. }
             | StandbyChange::Loaded { .. }

@@ -65,6 +65,9 @@ pub struct Standby {
     /// What an operator must know about the positions in the loaded backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position_warning: Option<String>,
+    /// Why it had no room for a backup that is newer than the loaded one. Until it loads one, it opens only by force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<BackupTrouble>,
 }
 
 /// The [stamps](crate::Ownership::writer) with which the source has written its backups.
@@ -140,6 +143,8 @@ pub enum StandbyChange {
     NoteWriter { backup: UnixMillis, writer: u64 },
     /// Notes the warning about the positions in this backup, or that it has none.
     NotePositions { backup: UnixMillis, warning: Option<String> },
+    /// Notes that the standby has no room for this backup.
+    NoteRefusal { backup: UnixMillis, why: BackupTrouble },
     /// Nothing more is loaded.
     Seal { unread: Option<BackupTrouble> },
     /// All logs of a stream are sealed: creates the shards for new records.
@@ -181,6 +186,7 @@ impl StandbyChange {
                 FeatureLevel::OWNERSHIP
             }
             StandbyChange::NotePositions { .. } => FeatureLevel::POSITION_WARNINGS,
+            StandbyChange::NoteRefusal { .. } => FeatureLevel::STANDBY_REFUSALS,
             _ => FeatureLevel::MANAGED_JOBS,
         }
     }

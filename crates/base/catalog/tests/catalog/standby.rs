@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_catalog::{
-    Applied, BackupMark, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, NodeChange, Outcome, Refusal,
-    RetentionGrace, ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase, StorageAddress,
-    StreamDefinition, StreamStatus, TopicOrigin,
+    Applied, BackupMark, BackupTrouble, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, NodeChange,
+    Outcome, Refusal, RetentionGrace, ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase,
+    StorageAddress, StreamDefinition, StreamStatus, TopicOrigin, TroubleCause,
 };
 use thalweg_types::{GroupId, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -76,6 +76,27 @@ fn a_stream_follows_reshards_and_expiry_and_its_shards_keep_their_logs() {
     define(&mut catalog, expired, 30).unwrap();
     assert_eq!(groups(&catalog).into_keys().collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(define(&mut catalog, of(&source), 29), refused(SiteProblem::OlderBackup));
+}
+
+#[test]
+fn a_standby_without_room_opens_only_by_force_until_it_has_loaded_a_backup() {
+    let (source, mut catalog) = (cluster_with_stream(2), standby());
+    define(&mut catalog, of(&source), 1).unwrap();
+    loaded(&mut catalog, 1, 0);
+    define(&mut catalog, of(&source), 2).unwrap();
+    let why = BackupTrouble::new(TroubleCause::Incomplete, "no room");
+    let refusal = |hour| StandbyChange::NoteRefusal { backup: at_hour(hour), why: why.clone() };
+    assert_eq!(change(&mut catalog, refusal(1)), refused(SiteProblem::OlderBackup));
+    change(&mut catalog, refusal(2)).unwrap();
+    change(&mut catalog, StandbyChange::Note { trouble: None }).unwrap();
+    change(&mut catalog, StandbyChange::Open { force: false }).unwrap();
+    let seal = |catalog: &mut Catalog| change(catalog, StandbyChange::Seal { unread: None });
+    assert_eq!(seal(&mut catalog), refused(SiteProblem::Incomplete));
+
+    let mut forced = catalog.clone();
+    change(&mut forced, StandbyChange::Open { force: true }).unwrap();
+    loaded(&mut catalog, 3, 0);
+    assert_eq!([seal(&mut forced), seal(&mut catalog)], [Ok(Applied::Changed), Ok(Applied::Changed)]);
 }
 
 #[test]
