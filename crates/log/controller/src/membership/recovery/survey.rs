@@ -26,7 +26,7 @@ const TERMS_MAX: usize = 256;
 /// What this node has of its cluster. A node whose log of the controller cannot be read still has its shards.
 pub(crate) async fn survey(node: &Node, request: SurveyRequest) -> SurveyResponse {
     contacts::remember(node, request.caller.as_ref());
-    let ends = node.groups.log_ends();
+    let ends = log_ends(node);
     let shards = ends.iter().filter(|(group, _)| **group != GroupId::CONTROLLER);
     let fenced_shards = shards.filter(|(_, end)| end.fence != Fence::None).count() as u32;
     let is_told = |group: GroupId| !request.brief || group == GroupId::CONTROLLER;
@@ -60,6 +60,17 @@ pub(crate) async fn survey(node: &Node, request: SurveyRequest) -> SurveyRespons
         registration: Some(join::request(node, &answer.cluster_id)),
         ..answer
     }
+}
+
+/// A fence that is due counts as written. Otherwise a recovery would rely on logs that are known to lack entries.
+fn log_ends(node: &Node) -> BTreeMap<GroupId, thalweg_raft::LogEnd> {
+    // It is read first, because it is cleared after the fence is written.
+    let is_fence_due = node.keeper.get().due_fence.is_some();
+    let mut ends = node.groups.log_ends();
+    if is_fence_due {
+        ends.values_mut().for_each(|end| end.fence = Fence::Gap);
+    }
+    ends
 }
 
 fn log_end(group: GroupId, end: thalweg_raft::LogEnd) -> LogEnd {
