@@ -22,6 +22,14 @@ pub enum DurationError {
         /// The number.
         number: String,
     },
+    /// The last of several parts has no unit.
+    #[error("`{number}` in `{given}` has no unit; give every number a unit, as in 1h 30min")]
+    NoLastUnit {
+        /// The last number.
+        number: String,
+        /// What was written.
+        given: String,
+    },
     /// The unit is unknown.
     #[error("`{unit}` is not a valid time unit; use ns, us, ms, s, min, h, days, weeks, months or years")]
     UnknownUnit {
@@ -79,7 +87,12 @@ pub fn parse(given: &str) -> Result<Duration, DurationError> {
         let (unit, after) = split_where(after.trim_start(), |c| !c.is_alphabetic());
         let number = Decimal::parse(digits).ok_or_else(|| DurationError::Form { given: given.to_owned() })?;
         if unit.is_empty() && after.is_empty() {
-            return Err(DurationError::NoUnit { number: digits.to_owned() });
+            let (number, given) = (digits.to_owned(), given.trim());
+            return Err(if digits == given {
+                DurationError::NoUnit { number }
+            } else {
+                DurationError::NoLastUnit { number, given: given.to_owned() }
+            });
         }
         let (nanos, is_whole) = number.times(length(digits, unit, given)?).ok_or_else(out_of_range)?;
         total = total.checked_add(nanos).filter(|_| is_whole).ok_or_else(out_of_range)?;
@@ -224,6 +237,16 @@ mod tests {
         ] {
             let error = secs(given).unwrap_err();
             assert!(error.contains(hint), "{given}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_last_part_without_a_unit_is_refused_with_the_whole_duration() {
+        for (given, expected) in [
+            ("1h30", "`30` in `1h30` has no unit; give every number a unit, as in 1h 30min"),
+            (" 1 day, 12 ", "`12` in `1 day, 12` has no unit; give every number a unit, as in 1h 30min"),
+        ] {
+            assert_eq!(secs(given).unwrap_err(), expected);
         }
     }
 
