@@ -19,6 +19,10 @@ pub(crate) fn make(root: &Path, copy: &Path, defects: &[Defect]) -> anyhow::Resu
     }
     let files = files_of(root)?;
     for file in &files {
+        if let Ok(target) = std::fs::read_link(root.join(file)) {
+            link_if_changed(&copy.join(file), &target).with_context(|| file.display().to_string())?;
+            continue;
+        }
         let mut bytes = std::fs::read(root.join(file)).with_context(|| file.display().to_string())?;
         if let Some(defects) = by_file.remove(file.as_path()) {
             let text = String::from_utf8(bytes).with_context(|| file.display().to_string())?;
@@ -42,7 +46,7 @@ fn files_of(root: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let listed = String::from_utf8(output.stdout).context("a file name is not UTF-8")?;
     let names = listed.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from);
     // Git lists a deleted file until its deletion is staged.
-    Ok(names.filter(|name| root.join(name).is_file()).collect())
+    Ok(names.filter(|name| root.join(name).exists()).collect())
 }
 
 fn write_if_changed(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
@@ -53,15 +57,40 @@ fn write_if_changed(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     std::fs::write(path, bytes).with_context(|| path.display().to_string())
 }
 
+fn link_if_changed(path: &Path, target: &Path) -> anyhow::Result<()> {
+    if std::fs::read_link(path).is_ok_and(|old| old == target) {
+        return Ok(());
+    }
+    std::fs::create_dir_all(path.parent().context("a link lies in a folder")?)?;
+    if path.symlink_metadata().is_ok() {
+        std::fs::remove_file(path)?;
+    }
+    Ok(std::os::unix::fs::symlink(target, path)?)
+}
+
 /// Removes files of an earlier copy that the tree does not have.
 fn remove_others(copy: &Path, dir: &Path, files: &BTreeSet<PathBuf>) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.is_dir() {
+        if path.is_dir() && !path.is_symlink() {
             remove_others(copy, &path, files)?;
         } else if !files.contains(path.strip_prefix(copy)?) {
             std::fs::remove_file(&path)?;
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_copy_still_reaches_the_proto_files_through_their_link() {
+        let (root, copy) = (crate::build::root(), tempfile::tempdir().unwrap());
+        for _ in 0..2 {
+            make(&root, copy.path(), &[]).unwrap();
+            assert!(copy.path().join("crates/base/proto/proto/thalweg/v1/stream.proto").is_file());
+        }
+    }
 }
