@@ -1,14 +1,13 @@
 /** A cluster: the addresses of its nodes, and what a client shows to them. */
 
-import { readFileSync } from "node:fs";
-
-import { type ChannelCredentials, type ChannelOptions, credentials, Metadata } from "@grpc/grpc-js";
+import { type ChannelOptions, credentials, Metadata } from "@grpc/grpc-js";
 
 import { type AccessKey, authorize, findAccessKey, readAccessKey } from "./access-key.js";
 import { Connection } from "./connection.js";
 import { InvalidRequestError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { findRole, type Role } from "./role.js";
+import { Tls } from "./tls.js";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:4567";
 const PORTS: Readonly<Record<string, string>> = { "http://": "80", "https://": "443" };
@@ -80,9 +79,7 @@ export class Cluster {
   /** @internal */
   readonly compression: string;
   readonly #accessKey: AccessKey | undefined;
-  /** Reads the TLS files, if there are any. */
-  readonly #readCredentials: () => ChannelCredentials;
-  #channelCredentials: ChannelCredentials;
+  readonly #tls: Tls | undefined;
 
   /** Reads the files; connects to no node. Each new connection reads the TLS files again. */
   constructor(options: ClusterOptions = {}) {
@@ -123,10 +120,7 @@ export class Cluster {
     }
     const schemes = new Set(endpoints.map((endpoint) => endpoint.scheme));
     const isSecure = schemes.has("https://") || (Boolean(authority) && !schemes.has("http://"));
-    this.#readCredentials = isSecure
-      ? () => credentials.createSsl(readPem(authority), readPem(tlsKey), readPem(certificate))
-      : () => credentials.createInsecure();
-    this.#channelCredentials = this.#readCredentials();
+    this.#tls = isSecure ? new Tls({ authority, key: tlsKey, certificate }) : undefined;
   }
 
   /**
@@ -145,13 +139,10 @@ export class Cluster {
    * @internal
    */
   connect(address: string, silenceMs = SILENCE_MS, options: ChannelOptions = {}): Connection {
-    try {
-      this.#channelCredentials = this.#readCredentials();
-    } catch {
-      // Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
-    }
-    return new Connection(address, this.#channelCredentials, {
+    const security = this.#tls?.securityFor(address);
+    return new Connection(address, security?.credentials ?? credentials.createInsecure(), {
       ...CHANNEL_OPTIONS,
+      ...security?.options,
       ...options,
       // Finds a connection whose other end is gone, if that node sends no heartbeats.
       "grpc.keepalive_time_ms": silenceMs,
@@ -209,18 +200,4 @@ function parseEndpoint(given: string): Endpoint {
     );
   }
   return { scheme, address: `${host}:${port}` };
-}
-
-function readPem(path: string | undefined): Buffer | null {
-  if (!path) return null;
-  let content: Buffer;
-  try {
-    content = readFileSync(path);
-  } catch (error) {
-    throw new InvalidRequestError(`cannot read the PEM file ${path}: ${messageOf(error)}`, { cause: error });
-  }
-  if (!content.includes("-----BEGIN")) {
-    throw new InvalidRequestError(`${path} is not a PEM file: expected a line \`-----BEGIN ...\``);
-  }
-  return content;
 }

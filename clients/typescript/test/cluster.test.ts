@@ -170,6 +170,20 @@ test("a certificate that does not fit fails what is new at once, and a running w
   rmSync(folder, { recursive: true });
 });
 
+test("a certificate must name the IP address that the client has connected to", async () => {
+  const [stream, relay] = [await cluster.stream(), await startRelay("127.0.0.2")];
+  const client = cluster.client({ tlsAuthority: cluster.authority, endpoints: relay.endpoints });
+  const groups = new Groups({ cluster: client, timeoutMs: WAIT_MS });
+  try {
+    await assert.rejects(
+      groups.list(stream),
+      says(UnavailableError, /certificate of 127\.0\.0\.2.* does not match the host name/),
+    );
+  } finally {
+    relay.close();
+  }
+});
+
 test("a deleted access key ends a worker and fails records", async () => {
   const stream = await cluster.stream();
   const key = JSON.parse(cluster.command(["admin", "access-key", "create"])) as AccessKey;
@@ -341,7 +355,7 @@ test("an attempt that runs out of time does not hide the cause", () => {
 });
 
 /** Passes connections on to the cluster, until they are cut. */
-async function startRelay(): Promise<{ endpoints: string; cut: () => void; close: () => void }> {
+async function startRelay(address = "127.0.0.1"): Promise<{ endpoints: string; cut: () => void; close: () => void }> {
   const sockets: Socket[] = [];
   const [host, port] = cluster.endpoint.split(":");
   const relay = createServer((client) => {
@@ -354,10 +368,10 @@ async function startRelay(): Promise<{ endpoints: string; cut: () => void; close
   const cut = (): void => {
     for (const socket of sockets.splice(0)) socket.destroy();
   };
-  return { endpoints: `127.0.0.1:${await listen(relay)}`, cut, close: () => relay.close() };
+  return { endpoints: `${address}:${await listen(relay, address)}`, cut, close: () => relay.close() };
 }
 
-async function listen(listener: ReturnType<typeof createServer>): Promise<number> {
-  await new Promise<void>((resolve) => listener.listen(0, "127.0.0.1", resolve));
+async function listen(listener: ReturnType<typeof createServer>, address = "127.0.0.1"): Promise<number> {
+  await new Promise<void>((resolve) => listener.listen(0, address, resolve));
   return (listener.address() as { port: number }).port;
 }
