@@ -134,7 +134,7 @@ fn keep_decisive(known: &mut Option<ReplicaComparison>, new: Option<ReplicaCompa
 }
 
 /// The findings for the shards of one stream, or of all. It compares nothing. Fails only if no node describes the cluster,
-/// or if a node refuses the caller.
+/// or if a node refuses the caller and none answers.
 pub async fn findings(client: &Client, stream: Option<&StreamName>) -> Result<Findings, CallError> {
     let nodes = client.cluster().describe().await?.nodes;
     let stream_name = stream.map(ToString::to_string).unwrap_or_default();
@@ -206,19 +206,26 @@ async fn ask_all<T: Send + 'static, Fut: Rpc<T>>(
         nodes.iter().filter(may_have_replicas).map(|node| ask_node(client, node, deadline, &ask, next)).collect();
     let mut all = Vec::new();
     let mut unanswered = Unanswered::default();
+    let mut refusal = None;
     for (node, pages, incomplete) in join_all(calls).await {
         all.extend(pages.into_iter().map(|page| (node, page)));
         match incomplete {
             None => {}
             Some(Incomplete::Outdated) => unanswered.outdated.push(node),
             Some(Incomplete::Disconnected) => drop(unanswered.failed.insert(node, "it is out of contact".to_owned())),
-            Some(Incomplete::Failed(error)) => match error.reason {
-                Reason::PermissionDenied | Reason::Unauthenticated => return Err(CallError::Refused(error)),
-                _ => drop(unanswered.failed.insert(node, error.to_string())),
-            },
+            Some(Incomplete::Failed(error)) => {
+                unanswered.failed.insert(node, error.to_string());
+                if matches!(error.reason, Reason::PermissionDenied | Reason::Unauthenticated) {
+                    refusal = Some(error);
+                }
+            }
         }
     }
-    Ok((all, unanswered))
+    // While `auth` is being rolled out, some nodes refuse a caller whom the others accept.
+    match refusal {
+        Some(error) if all.is_empty() && unanswered.outdated.is_empty() => Err(CallError::Refused(error)),
+        _ => Ok((all, unanswered)),
+    }
 }
 
 async fn ask_node<T: Send + 'static, Fut: Rpc<T>>(
