@@ -206,15 +206,19 @@ impl Follower<'_> {
         };
         self.check_writer(store, backup, &standby).await?;
         let loaded = self.load(store, backup, time).await;
-        if let Err(Failure(why)) = &loaded
-            && why.cause == TroubleCause::Incomplete
-            && !is_loaded
-            && standby.refusal.as_ref() != Some(why)
-            && catalog.feature_level() >= FeatureLevel::STANDBY_REFUSALS
-        {
-            self.site.change_standby(StandbyChange::NoteRefusal { backup: time, why: why.clone() }).await?;
+        if let Err(failure) = &loaded {
+            self.note_if_refused(time, failure.clone()).await?;
         }
         loaded
+    }
+
+    /// Stores a lack of room in the catalog, where it outlasts this attempt and this leader.
+    async fn note_if_refused(&self, backup: UnixMillis, Failure(why): Failure) -> Result<(), Failure> {
+        let is_new = why.cause == TroubleCause::Incomplete && self.refusal().is_none();
+        if is_new && self.site.catalog().feature_level() >= FeatureLevel::STANDBY_REFUSALS {
+            self.site.change_standby(StandbyChange::NoteRefusal { backup, why }).await?;
+        }
+        Ok(())
     }
 
     /// Refuses a backup that a second cluster has written under the id of the source.

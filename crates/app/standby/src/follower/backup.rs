@@ -218,7 +218,13 @@ impl Follower<'_> {
             }
             let positions = positions.encode();
             let (definition, sha256) = (Box::new(saved.definition()), stream.sha256.clone());
-            self.site.change_standby(StandbyChange::Define { backup, definition, sha256, positions }).await?;
+            let change = StandbyChange::Define { backup, definition, sha256, positions };
+            if let Err(failure) = self.site.change_standby(change).await.map_err(Failure::from) {
+                // A promotion may cancel the load before the other streams are done.
+                let named = failure.clone().of(format_args!("stream {}", stream.name));
+                self.note_if_refused(backup, named).await?;
+                return Err(failure);
+            }
         }
         *moves += u64::from(self.move_stranded(source).await?);
         Ok(())

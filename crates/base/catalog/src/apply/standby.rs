@@ -50,7 +50,9 @@ impl Catalog {
                 self.edit_standby(.., |standby| standby.position_warning.clone_from(warning))
             }
             StandbyChange::NoteRefusal { backup, why } => {
-                self.loading_from(*backup)?;
+                if self.loading_from(*backup)?.loaded.as_ref().is_some_and(|loaded| loaded.created_at >= *backup) {
+                    return Ok(Applied::Unchanged);
+                }
                 self.edit_standby(.., |standby| standby.refusal = Some(why.clone()))
             }
             StandbyChange::NoteWriter { backup, writer } => {

@@ -143,7 +143,7 @@ pub enum StandbyChange {
     NoteWriter { backup: UnixMillis, writer: u64 },
     /// Notes the warning about the positions in this backup, or that it has none.
     NotePositions { backup: UnixMillis, warning: Option<String> },
-    /// Notes that the standby has no room for this backup.
+    /// Notes that the standby has no room for this backup, unless it has loaded the backup since.
     NoteRefusal { backup: UnixMillis, why: BackupTrouble },
     /// Nothing more is loaded.
     Seal { unread: Option<BackupTrouble> },

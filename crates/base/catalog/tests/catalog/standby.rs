@@ -95,7 +95,8 @@ fn a_standby_without_room_opens_only_by_force_until_it_has_loaded_a_backup() {
 
     let mut forced = catalog.clone();
     change(&mut forced, StandbyChange::Open { force: true }).unwrap();
-    loaded(&mut catalog, 3, 0);
+    loaded(&mut catalog, 2, 0);
+    assert_eq!(change(&mut catalog, refusal(2)), Ok(Applied::Unchanged), "a former leader is late");
     assert_eq!([seal(&mut forced), seal(&mut catalog)], [Ok(Applied::Changed), Ok(Applied::Changed)]);
 }
 
