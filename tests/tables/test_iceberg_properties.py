@@ -56,7 +56,9 @@ def test_what_the_delivery_does_not_follow_is_named(lake):
 
 
 def test_an_encrypted_table_gets_no_plain_files(lake):
-    lake.make(properties={"encryption.key-id": "key"})
+    lake.make()
+    # In format version 2, the catalog refuses this property only for a new table.
+    lake.set_properties({"encryption.key-id": "key"})
     lake.put_ids([1])
     assert "`encryption.key-id`" in lake.create("--every", "1s")
     assert lake.problem("`encryption.key-id`")
