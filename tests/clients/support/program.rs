@@ -87,6 +87,10 @@ impl Program {
         if std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
             return Ok(());
         }
+        // Python does not repair a virtual environment whose creation was interrupted.
+        if !stamp.exists() && out.join("venv").exists() {
+            std::fs::remove_dir_all(out.join("venv"))?;
+        }
         let installed = self.bash(self.install, None).output();
         let output = tokio::time::timeout(INSTALL_TIMEOUT, installed).await.context("installing took too long")??;
         let said = || String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
