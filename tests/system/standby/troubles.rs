@@ -77,8 +77,8 @@ async fn a_standby_without_room_for_a_stream_opens_only_by_force_although_its_ba
     b.standby().follow(location(&bucket), None).await.unwrap();
     caught_up(&b).await;
 
-    // A node with 256 MiB has room for 512 replicas.
-    site_a.create_stream(&"wide".parse().unwrap(), 512).await.unwrap();
+    // A node with 256 MiB restores at most 1,024 replicas.
+    site_a.create_stream(&"wide".parse().unwrap(), 1_024).await.unwrap();
     let lacks_room = |it: &StandbyDescription| it.failure.as_ref().is_some_and(|failure| failure.cause == "incomplete");
     let loaded = standby_is(&b, "it has no room", lacks_room).await.loaded_backup;
     site_a.kill_all().unwrap();

@@ -18,8 +18,12 @@ fn address() -> StorageAddress {
 /// Makes a change, and checks that other nodes can follow it and that a refusal changes nothing.
 fn change(catalog: &mut Catalog, change: StandbyChange) -> Outcome {
     let before = catalog.clone();
+    let level = match change {
+        StandbyChange::NoteRefusal { .. } => FeatureLevel::STANDBY_REFUSALS,
+        _ => FeatureLevel::MANAGED_JOBS,
+    };
     let operation = CatalogOperation::ChangeStandby { change: Box::new(change) };
-    assert_eq!(operation.command(catalog, START, 7).unwrap().feature_level(), FeatureLevel::MANAGED_JOBS);
+    assert_eq!(operation.command(catalog, START, 7).unwrap().feature_level(), level);
     let outcome = ask(catalog, operation, at_hour(9));
     assert!(outcome.as_ref().is_ok_and(|applied| *applied != Applied::Unchanged) || *catalog == before);
     catalog.check().unwrap();
