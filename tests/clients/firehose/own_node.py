@@ -28,7 +28,9 @@ def own_node(folder, **settings):
     settings |= {"public_address": public, "peer_address": peer, "seeds": peer, "admin_address": free_address()}
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in settings.items()]
     os.environ.update(THALWEG_ENDPOINT=public, THALWEG_LOG="warn", AWS_EC2_METADATA_DISABLED="true")
-    with running([os.environ["THALWEG_BIN"], "server", *flags]) as node:
+    # A node refuses variables that it does not know, such as those of the test runner.
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("THALWEG_")}
+    with running([os.environ["THALWEG_BIN"], "server", *flags], env=kept | {"THALWEG_LOG": "warn"}) as node:
         eventually("the node is ready", lambda: ready.exists() or node.poll())
         thalweg("stream", "create", "orders")
         thalweg("put", "orders", '{"id":1}')
