@@ -15,8 +15,10 @@ use thalweg_sandbox::{FileSystem, Volume};
 
 use crate::tools::{aside, run, run_aside};
 
-/// How often a disk is measured and filled before the fault fails.
-const FILL_ATTEMPTS: u32 = 5;
+/// How often a disk is measured and filled further before the fault fails.
+const FILL_STEPS_MAX: u32 = 100;
+/// A filled disk may have this much more free space than was asked for.
+const FILL_TOLERANCE_BYTES: u64 = 32 * 1024;
 /// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 /// Name of the directory whose empty files use up the inodes.
@@ -80,20 +82,25 @@ impl Disk {
 
     /// Fills the disk except for `left_kib` KiB.
     pub(crate) async fn fill(&self, left_kib: u64) -> anyhow::Result<()> {
-        // The node may use some of the space after it was measured.
-        for _ in 1..FILL_ATTEMPTS {
-            if self.add_ballast(left_kib).await.is_ok() {
+        let path = self.ballast();
+        let ballast = std::fs::File::create(&path)?;
+        let mut step_bytes_max = u64::MAX;
+        for _ in 0..FILL_STEPS_MAX {
+            let free: u64 = self.0.find("AVAIL")?.parse().context("findmnt tells bytes")?;
+            let excess = free.saturating_sub(left_kib * 1024);
+            if excess < FILL_TOLERANCE_BYTES {
                 return Ok(());
             }
-            self.empty()?;
+            let (offset, bytes) = (ballast.metadata()?.len(), excess.min(step_bytes_max));
+            // XFS refuses to allocate nearly all free space at once. A step also fails if the node has just used some.
+            if let Err(error) = run_aside(format!("fallocate -o {offset} -l {bytes} {}", path.display())).await {
+                if bytes < FILL_TOLERANCE_BYTES {
+                    return Err(error);
+                }
+                step_bytes_max = bytes / 2;
+            }
         }
-        self.add_ballast(left_kib).await
-    }
-
-    async fn add_ballast(&self, left_kib: u64) -> anyhow::Result<()> {
-        let free: u64 = self.0.find("AVAIL")?.parse().context("findmnt tells bytes")?;
-        let bytes = free.saturating_sub(left_kib * 1024);
-        run_aside(format!("fallocate -l {} {}", bytes.max(1), self.ballast().display())).await.map(drop)
+        anyhow::bail!("the disk is not full after {FILL_STEPS_MAX} steps")
     }
 
     /// Frees the space that [`Disk::fill`] took.
