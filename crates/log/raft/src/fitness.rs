@@ -204,7 +204,9 @@ impl Group {
         let own = core.own_voter();
         // The election would have to wait for this replica's vote, which a failing disk saves late.
         let is_risky = own.node != Fitness::Fit && core.voters().len() > 2 && core.is_needed();
-        !is_risky && rule::may_balance(own, core.node.voter(node, core.id))
+        // Such a node may be about to count as slow, and a handover away from it takes seconds.
+        let is_congested = core.node.condition(node).is_some_and(|it| it.late.len() > 1 && it.is_congested());
+        !is_risky && !is_congested && rule::may_balance(own, core.node.voter(node, core.id))
     }
 }
 

@@ -128,9 +128,14 @@ impl Condition {
         self.reached.contains(&node.0)
     }
 
-    /// Whether a peer is late through its own fault. If most peers are late, the cause is at this node.
+    /// Whether most peers are late in answering the node's entries. The cause is then at the node itself.
+    pub(crate) fn is_congested(&self) -> bool {
+        2 * self.late.len() > self.reached.len()
+    }
+
+    /// Whether a peer is late through its own fault.
     pub(crate) fn blames_for_delay(&self, peer: NodeId) -> bool {
-        self.late.contains(&peer.0) && 2 * self.late.len() <= self.reached.len()
+        self.late.contains(&peer.0) && !self.is_congested()
     }
 
     /// Whether the node's replica of a group stays out of Raft because of a stalled disk.

@@ -223,6 +223,43 @@ fn a_node_whose_shards_commit_slowly_is_slow_until_it_can_follow() {
 }
 
 #[test]
+fn commits_are_slow_although_some_are_a_little_quicker() {
+    // Every third second, the commits of node 0 take `quick_ms`.
+    let varying = |quick_ms| {
+        move |id, sample: &mut Sample, elapsed: Duration| {
+            let own_ms = if elapsed.as_secs() % 3 == 2 { quick_ms } else { 1_500 };
+            committing([Some(own_ms), Some(0), Some(0)])(id, sample, elapsed);
+        }
+    };
+    assert_eq!(Cluster::of(3).run(6, varying(200)), [Slow, Fit, Fit]);
+    assert_eq!(Cluster::of(3).run(60, varying(50)), [Fit; 3]);
+    assert_eq!(Cluster::of(3).run(60, committing([Some(700), Some(0), Some(0)])), [Fit; 3]);
+}
+
+#[test]
+fn the_quick_commits_during_a_handover_do_not_clear_the_fault() {
+    let mut cluster = Cluster::of(3);
+    cluster.run(6, committing([Some(1_500), Some(0), Some(0)]));
+    assert_eq!(cluster.run(1, committing([Some(0); 3])), [Slow, Fit, Fit]);
+    assert_eq!(cluster.run(5, committing([None, Some(0), Some(0)])), [Slow, Fit, Fit]);
+    assert_eq!(cluster.run(30, committing([None, Some(0), Some(0)])), [Fit; 3]);
+}
+
+#[test]
+fn a_node_that_loses_its_slow_shards_and_cannot_follow_is_slow() {
+    let after = |slow_seconds, lags: bool| {
+        let mut cluster = Cluster::of(3);
+        cluster.run(10, committing([Some(0); 3]));
+        assert_eq!(cluster.run(slow_seconds, committing([Some(1_500), Some(0), Some(0)])), [Fit; 3]);
+        cluster.run(2, |id, sample, elapsed| {
+            committing([None, Some(0), Some(0)])(id, sample, elapsed);
+            sample.peers.iter_mut().for_each(|(peer, link)| link.lags = lags && peer.0 == 0);
+        })
+    };
+    assert_eq!([after(4, true), after(4, false), after(1, true)], [[Slow, Fit, Fit], [Fit; 3], [Fit; 3]]);
+}
+
+#[test]
 fn overload_makes_no_node_slow() {
     assert_eq!(Cluster::of(3).run(60, committing([Some(3_000), Some(2_000), Some(900)])), [Fit; 3]);
     let hot_shard = committing([Some(3_000), Some(0), None]);
@@ -230,7 +267,10 @@ fn overload_makes_no_node_slow() {
         hot_shard(id, sample, elapsed);
         sample.proposed_bytes = if id == 0 { 5_000_000 } else { 0 };
     };
-    assert_eq!(Cluster::of(3).run(60, busy), [Fit; 3]);
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.run(60, busy), [Fit; 3]);
+    let lagging = |_, sample: &mut Sample, _| sample.peers.iter_mut().for_each(|(peer, link)| link.lags = peer.0 == 0);
+    assert_eq!(cluster.run(20, lagging), [Fit; 3], "the overload has ended");
     let slow_disks = |id, sample: &mut Sample, elapsed| {
         hot_shard(id, sample, elapsed);
         sample.pace.slowest = Some(ms(200));

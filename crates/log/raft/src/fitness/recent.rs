@@ -42,6 +42,11 @@ impl Delays {
         self.lasting().map(|delays| delays[delays.len() / 4])
     }
 
+    /// The delay that half of those measurements have reached.
+    pub(super) fn half_sustained(&self) -> Option<Duration> {
+        self.lasting().map(|delays| delays[(delays.len() - 1) / 2])
+    }
+
     /// The measurements that a sustained delay needs, the shortest first. `None` if there are too few.
     fn lasting(&self) -> Option<Vec<Duration>> {
         let count = (self.newest().count() + 1).max(SUSTAINED_SAMPLES);

@@ -15,8 +15,10 @@ use super::recent::{Delays, FORGIVEN_AFTER, SUSTAINED_FOR};
 
 /// Reads fail if one has failed in so many consecutive samples, which is two seconds.
 const FAILING_SAMPLES: u32 = 8;
-/// A quicker commit is never a fault.
+/// Commits are a fault only if half of the samples reach this.
 const SLOW_COMMIT_FROM: Duration = Duration::from_millis(750);
+/// Every sample must exceed this. It is lower, because a congested link delivers entries in bursts.
+const QUICK_COMMIT: Duration = Duration::from_millis(150);
 /// A node whose shards accept this much is busy, not slow.
 const BUSY_BYTES_PER_S: u64 = 8_000_000;
 
@@ -61,6 +63,8 @@ pub(super) struct Commits {
     /// The bytes that were proposed in each recent sample, the newest first.
     proposed: VecDeque<(Instant, u64)>,
     last_typical: Option<(Instant, Duration)>,
+    /// Whether most commits were slow, without an overload, when the node last led a busy shard.
+    was_suspect: bool,
     are_slow: bool,
     /// Whether the node has led no busy shard since it was slow.
     has_abandoned: bool,
@@ -80,17 +84,25 @@ impl Commits {
             || sample.of_peers(|peer| peer.typical_write_ms) >= Some(SLOW_FROM);
         let of_former_leaders = sample.conditions().filter_map(|(_, peer)| peer.abandoned_commit_ms).max();
         let of_peers = sample.of_peers(|peer| peer.typical_commit_ms).max(of_former_leaders.map(Duration::from_millis));
-        let limit = SLOW_COMMIT_FROM.max(SLOWER_FACTOR * of_peers.unwrap_or_default());
-        let is_slow = sample.commit_delay.is_some() && self.delays.sustained() > Some(limit) && !is_overload;
+        let floor = SLOWER_FACTOR * of_peers.unwrap_or_default();
+        // A handover pauses the writes, so the last few commits before it are quick. The median ignores them.
+        let is_suspect = !is_overload && self.delays.half_sustained() >= Some(SLOW_COMMIT_FROM.max(floor));
+        let leads = sample.commit_delay.is_some();
+        let is_slow = leads && is_suspect && self.delays.sustained() > Some(QUICK_COMMIT.max(floor));
+        if leads {
+            self.was_suspect = is_suspect;
+        }
         // Once it has handed over, the node commits nothing. If it cannot even follow, it could not lead either.
         let lags = sample.conditions().any(|(_, peer)| peer.lagging.contains(&me.0));
-        let is_unproven = sample.commit_delay.is_none() && self.delays.sustained() > Some(limit);
+        // A congested link also delays pings, so the node may lose its shards in elections before it finds the fault.
+        let has_lost_shards = !leads && self.was_suspect && is_suspect && lags;
         // If a successor is as slow, the cause was the shard's load.
         let slowest_peer = sample.conditions().filter_map(|(_, peer)| peer.typical_commit_ms).max().unwrap_or(0);
-        let is_excused = sample.commit_delay.is_none()
-            && self.typical(now).is_some_and(|own| own <= SLOWER_FACTOR * Duration::from_millis(slowest_peer));
-        self.has_abandoned = sample.commit_delay.is_none() && (self.are_slow || self.has_abandoned);
-        self.are_slow = is_slow || (self.are_slow && (lags || is_unproven) && !is_excused);
+        let is_excused =
+            !leads && self.typical(now).is_some_and(|own| own <= SLOWER_FACTOR * Duration::from_millis(slowest_peer));
+        let was_slow = self.are_slow || has_lost_shards;
+        self.has_abandoned = !leads && (was_slow || self.has_abandoned);
+        self.are_slow = is_slow || (was_slow && (lags || is_suspect) && !is_excused);
         self.are_slow
     }
 

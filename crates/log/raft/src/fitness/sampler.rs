@@ -73,6 +73,7 @@ impl Sampler {
             let earlier = before.get(&group.id()).copied();
             let (timed, delay) =
                 TimedEntry::after(earlier, last, group.replica().applier.last_applied(), Instant::now());
+            tracing::trace!(group = %group.id(), ?delay, "measured the wait for a commit");
             self.timed.insert(group.id(), timed);
             delays.extend(delay.filter(|delay| delay.is_zero() || core.has_fit_majority()));
         }

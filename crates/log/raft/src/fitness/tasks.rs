@@ -35,6 +35,7 @@ pub(crate) async fn publish_condition(registry: Weak<Registry>) {
             // Read under this lock, so that the announcement of a stop is not overwritten.
             sample.declared = own.declared.lock().clone();
             let mut condition = monitor.assess(&sample, Instant::now());
+            tracing::trace!(commit_delay = ?sample.commit_delay, findings = ?monitor.findings, ?condition, "sampled");
             if condition.fitness != published.fitness {
                 tracing::info!("this node {}", condition.fitness());
             }
