@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel};
@@ -28,6 +29,8 @@ pub(crate) struct Node {
     pub(crate) keeper: Arc<Keeper>,
     /// The blocks for which this run, or the runs that restarted for a fence just before it, have fenced the replicas.
     pub(crate) fenced_blocks: Mutex<Vec<u64>>,
+    /// This run has learned that its disk is old. Saving that fact can take long, or fail.
+    pub(crate) is_disk_old: AtomicBool,
     pub(crate) saved_catalog: SavedCatalog,
     /// Where this node starts. At home once its cluster has accepted its address.
     pub(crate) place: Mutex<Place>,

@@ -99,6 +99,7 @@ impl Controller {
             options,
             keeper,
             fenced_blocks: fenced_blocks.into(),
+            is_disk_old: false.into(),
             saved_catalog: SavedCatalog::load(parts.catalog),
             place: place.into(),
             election_watch: Default::default(),

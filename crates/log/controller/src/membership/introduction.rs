@@ -22,6 +22,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -466,6 +467,7 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
 pub(super) async fn fence_and_restart(node: &Arc<Node>, missing: Missing, known: PeerRecord) {
+    node.is_disk_old.store(true, Ordering::SeqCst);
     // If this run ends before the fence is on disk, the next one writes it.
     if let Err(error) = node.keeper.update(|identity| identity.due_fence = Some(known.into())) {
         error!(%error, "cannot save that this node has to be fenced");

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, FeatureLevel, LogIntegrity, SurvivingReplica, Survivors};
@@ -65,7 +66,7 @@ pub(crate) async fn survey(node: &Node, request: SurveyRequest) -> SurveyRespons
 /// A fence that is due counts as written. Otherwise a recovery would rely on logs that are known to lack entries.
 fn log_ends(node: &Node) -> BTreeMap<GroupId, thalweg_raft::LogEnd> {
     // It is read first, because it is cleared after the fence is written.
-    let is_fence_due = node.keeper.get().due_fence.is_some();
+    let is_fence_due = node.is_disk_old.load(Ordering::SeqCst) || node.keeper.get().due_fence.is_some();
     let mut ends = node.groups.log_ends();
     if is_fence_due {
         ends.values_mut().for_each(|end| end.fence = Fence::Gap);
