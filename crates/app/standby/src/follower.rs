@@ -214,7 +214,8 @@ impl Follower<'_> {
 
     /// Stores a lack of room in the catalog, where it outlasts this attempt and this leader.
     async fn note_if_refused(&self, backup: UnixMillis, Failure(why): Failure) -> Result<(), Failure> {
-        let is_new = why.cause == TroubleCause::Incomplete && self.refusal().is_none();
+        let is_new =
+            why.cause == TroubleCause::Incomplete && self.refusal().is_none() && self.loaded_at()? < Some(backup);
         if is_new && self.site.catalog().feature_level() >= FeatureLevel::STANDBY_REFUSALS {
             self.site.change_standby(StandbyChange::NoteRefusal { backup, why }).await?;
         }

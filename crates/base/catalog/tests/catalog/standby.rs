@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proptest::prelude::*;
 use thalweg_catalog::{
     Applied, BackupMark, BackupTrouble, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, NodeChange,
     Outcome, Refusal, RetentionGrace, ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase,
@@ -264,5 +265,44 @@ fn a_topic_keeps_its_origin_through_a_failover_whichever_site_was_upgraded_first
             change(&mut catalog, step).unwrap();
         }
         assert_eq!(catalog.origin_of(stream(&catalog)), ("source", origin.stream));
+    }
+}
+
+/// A change that a leader of the controller may propose at any time, even one that has lost the lead.
+fn late_change() -> impl Strategy<Value = StandbyChange> {
+    let why = BackupTrouble::new(TroubleCause::Incomplete, "no room");
+    let backup = || (1..5_u64).prop_map(at_hour);
+    let mark = |created_at| BackupMark { id: "backup".to_owned(), created_at };
+    prop_oneof![
+        backup().prop_map(|backup| StandbyChange::Begin { cluster: "source".to_owned(), backup }),
+        backup().prop_map(move |at| StandbyChange::Loaded { backup: mark(at), tables: BTreeSet::new(), moves: 0 }),
+        backup().prop_map(move |backup| StandbyChange::NoteRefusal { backup, why: why.clone() }),
+        Just(StandbyChange::Note { trouble: None }),
+        Just(StandbyChange::Open { force: false }),
+        Just(StandbyChange::Seal { unread: None }),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn without_force_a_standby_opens_only_if_it_has_loaded_the_last_backup_that_did_not_fit(
+        changes in proptest::collection::vec(late_change(), 0..24),
+    ) {
+        let (mut catalog, mut refused_backup) = (standby(), None);
+        for next in changes {
+            // A leader begins a backup before it loads or refuses it.
+            let refusal = if let StandbyChange::NoteRefusal { backup, .. } = next { Some(backup) } else { None };
+            let load = if let StandbyChange::Loaded { backup, .. } = &next { Some(backup.created_at) } else { None };
+            if let Some(backup) = refusal.or(load) {
+                drop(change(&mut catalog, StandbyChange::Begin { cluster: "source".to_owned(), backup }));
+            }
+            if change(&mut catalog, next).is_ok() {
+                refused_backup = refused_backup.max(refusal);
+            }
+            let standby = catalog.standby().unwrap();
+            let lacks_backup = standby.loaded.as_ref().map(|loaded| loaded.created_at) < refused_backup;
+            prop_assert_eq!(standby.refusal.is_some(), lacks_backup);
+            prop_assert!(!lacks_backup || standby.phase < StandbyPhase::Sealing);
+        }
     }
 }
