@@ -221,7 +221,7 @@ async fn ask_all<T: Send + 'static, Fut: Rpc<T>>(
             }
         }
     }
-    // While `auth` is being rolled out, some nodes refuse a caller whom the others accept.
+    // During a rolling restart that changes the `auth` setting, only some nodes require an access key.
     match refusal {
         Some(error) if all.is_empty() && unanswered.outdated.is_empty() => Err(CallError::Refused(error)),
         _ => Ok((all, unanswered)),
