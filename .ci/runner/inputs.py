@@ -22,6 +22,7 @@ SOURCES = (
     ".ci/runner/*",
     ".github/*",
     "ARCHITECTURE.md",
+    "README.md",
     "chaos/*.md",
     "docs/CONTRIBUTING.md",
     "docs/decisions/*",
