@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 
 from aws_clients import REGION, aws_client
 from cluster import BINARY, KEY, eventually
+from variables import without_settings
 
 ACCOUNT = "111122223333"
 
@@ -24,8 +25,7 @@ class Shell:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.processes: list[subprocess.Popen[str]] = []
-        kept = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "THALWEG_"))}
-        self.environment = kept | {
+        self.environment = without_settings() | {
             "HOME": str(folder),
             "TMPDIR": str(folder),
             "XDG_STATE_HOME": str(folder),

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ports import free_address
+from variables import without_settings
 from waiting import PATIENCE_SECONDS as PATIENCE_SECONDS
 from waiting import wait_until
 
@@ -42,10 +43,7 @@ class Cluster:
         self.delivered.mkdir()
         public, peers = [free_address() for _ in range(size)], [free_address() for _ in range(size)]
         self.admins = [free_address() for _ in range(size)]
-        self.environment = {
-            name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "THALWEG_"))
-        }
-        self.environment |= {
+        self.environment = without_settings() | {
             "THALWEG_ENDPOINT": ",".join(public),
             "XDG_STATE_HOME": str(folder),
             "TMPDIR": str(folder),

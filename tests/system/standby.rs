@@ -36,8 +36,15 @@ pub(crate) fn location(bucket: &Bucket) -> BackupLocation {
 }
 
 pub(crate) async fn site(nodes: u64, bucket: &Bucket) -> (TestCluster, Client) {
-    let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(nodes);
-    let cluster = TestCluster::start(options.set("THALWEG_OUTGOING_HOSTS", "127.0.0.1")).await.unwrap();
+    site_with(site_options(nodes), bucket).await
+}
+
+fn site_options(nodes: u64) -> ClusterOptions {
+    ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(nodes).set("THALWEG_OUTGOING_HOSTS", "127.0.0.1")
+}
+
+async fn site_with(options: ClusterOptions, bucket: &Bucket) -> (TestCluster, Client) {
+    let cluster = TestCluster::start(options).await.unwrap();
     let client = cluster.client().with_request_timeout(PATIENCE);
     bucket.connect(&client).await;
     (cluster, client)

@@ -4,7 +4,6 @@ Each agent has its own role, token file, stream and quota. All use one node, who
 """
 
 import json
-import os
 import subprocess
 import sys
 import tempfile
@@ -15,13 +14,14 @@ from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from variables import without_settings
 from waiting import PATIENCE_SECONDS, wait_until
 
 BINARY = sys.argv[1]
 ISSUER = Path(__file__).resolve().parents[2] / "support/issuer.py"
 SESSION_SECONDS = 6
 RECORDS = 100
-CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("THALWEG_", "AWS_"))}
+CLEAN = without_settings()
 
 
 eventually = partial(wait_until, pause=0.1)

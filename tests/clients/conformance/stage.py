@@ -17,9 +17,10 @@ from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from variables import without_settings
 from waiting import wait_until
 
-CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("THALWEG_", "AWS_"))}
+CLEAN = without_settings()
 # Node N listens at 127.0.NODES.N. Agents reach it at 127.0.AGENTS.N, and node M at 127.0.M.N.
 NODES, AGENTS = 9, 8
 # A single node is behind all addresses of the name.

@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from cluster import eventually, free_address, thalweg
+from variables import without_settings
 
 
 @contextlib.contextmanager
@@ -27,10 +28,9 @@ def own_node(folder, **settings):
     settings |= {"node_id": 1, "data_dir": folder / "node", "ready_file": ready, "outgoing_hosts": "127.0.0.1"}
     settings |= {"public_address": public, "peer_address": peer, "seeds": peer, "admin_address": free_address()}
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in settings.items()]
-    os.environ.update(THALWEG_ENDPOINT=public, THALWEG_LOG="warn", AWS_EC2_METADATA_DISABLED="true")
-    # A node refuses variables that it does not know, such as those of the test runner.
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("THALWEG_")}
-    with running([os.environ["THALWEG_BIN"], "server", *flags], env=kept | {"THALWEG_LOG": "warn"}) as node:
+    variables = {"THALWEG_LOG": "warn", "AWS_EC2_METADATA_DISABLED": "true"}
+    os.environ.update(variables, THALWEG_ENDPOINT=public)
+    with running([os.environ["THALWEG_BIN"], "server", *flags], env=without_settings() | variables) as node:
         eventually("the node is ready", lambda: ready.exists() or node.poll())
         thalweg("stream", "create", "orders")
         thalweg("put", "orders", '{"id":1}')

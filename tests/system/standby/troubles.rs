@@ -1,4 +1,5 @@
-//! A standby that loses a node or lacks room, a source that is set back, and a remainder that is interrupted.
+//! Faults around a standby: it loses a node or has too little memory, its source is rolled back, or `standby remainder`
+//! is interrupted.
 
 use super::*;
 use crate::rollback::snapshot;
@@ -68,10 +69,7 @@ async fn a_standby_that_is_forced_open_without_some_shards_gets_their_records_as
 async fn a_standby_without_room_for_a_stream_opens_only_by_force_although_its_backups_disappear() {
     let bucket = Bucket::in_memory().await;
     let (mut site_a, a) = site(1, &bucket).await;
-    let small = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1).set("THALWEG_MEMORY_BYTES", "256MiB");
-    let mut site_b = TestCluster::start(small.set("THALWEG_OUTGOING_HOSTS", "127.0.0.1")).await.unwrap();
-    let b = site_b.client().with_request_timeout(PATIENCE);
-    bucket.connect(&b).await;
+    let (mut site_b, b) = site_with(site_options(1).set("THALWEG_MEMORY_BYTES", "256MiB"), &bucket).await;
     site_a.create_stream(&orders(), 1).await.unwrap();
     a.standby().set_schedule(location(&bucket), Some(SECOND), None).await.unwrap();
     b.standby().follow(location(&bucket), None).await.unwrap();
