@@ -3,9 +3,12 @@
 import hashlib
 import io
 import json
+import runpy
 import subprocess
 import tarfile
 from pathlib import Path
+
+import pytest
 
 from chart import ROOT
 
@@ -56,3 +59,18 @@ def test_an_image_is_complete_and_the_same_each_time(tmp_path: Path) -> None:
         "A=1",
     ]
     assert subprocess.run(program, check=True, capture_output=True, text=True).stdout == "A=1\n"
+
+
+def test_a_library_from_an_unusual_folder_is_put_where_the_loader_looks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A newer compiler often keeps its C++ library in a folder of its own."""
+    library, program = tmp_path / "libown.so", tmp_path / "program"
+    build = ["cc", "-x", "c", "-", "-o"]
+    subprocess.run([*build, library, "-shared"], input=b"int own(void) { return 0; }", check=True)
+    main = b"int own(void); int main(void) { return own(); }"
+    subprocess.run([*build, program, f"-L{tmp_path}", "-lown"], input=main, check=True)
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path))
+    files = runpy.run_path(str(ROOT / "packaging/image"))["with_libraries"]({"program": program})
+    folders = {Path(name).name: Path(name).parent for name in files}
+    assert folders["libown.so"] == folders["libc.so.6"]
