@@ -32,10 +32,12 @@ SOURCES = (
 )
 # The files of a folder of tests are inputs only of that folder's jobs.
 TEST_FILE = re.compile(r"(tests/[^/]+)/.*")
-# The exceptions to both rules: suites in other folders use these files too.
+# Among the jobs that read no sources, only that of the suite `kubernetes` reads these.
+DEPLOYMENT = ("helm/*", "packaging/*", "tests/chart/helm/*")
+# The exceptions to these rules: suites in other folders use these files too.
 SHARED = (
     ".ci/runner/conda.py",
-    "tests/chart/helm/*",
+    "tests/chart/helm/camera.mkv",
     "tests/clients/conformance/credentials/*",
     "tests/clients/firehose/*.py",
     "tests/clients/groups/requirements.txt",
@@ -56,6 +58,8 @@ BLOCK_BYTES = 2**20
 def may_read(file: str, reads_sources: bool, tests_folder: str) -> bool:
     if reads_sources or matches(file, SHARED):
         return True
+    if matches(file, DEPLOYMENT):
+        return tests_folder == "tests/kubernetes"
     if (test_file := TEST_FILE.fullmatch(file)) and test_file[1] != tests_folder:
         return False
     return not matches(file, SOURCES)

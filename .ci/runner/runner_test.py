@@ -439,6 +439,8 @@ class Resumption(WithFiles):
     def test_a_file_is_an_input_unless_a_rule_excludes_it(self):
         read = ["Makefile", "docs/using/tests.md", "new/file", "tests/kafka/test_a.py", "tests/support/ports.py"]
         unread = ["crates/log/wal/src/lib.rs", "docs/internals/testing.md", "tests/sql/shop.py", "tests/kafka/a.rs"]
+        unread += ["packaging/image"]
+        self.assertTrue(inputs.may_read("packaging/image", False, "tests/kubernetes"))
         for reads_sources, expected in [(False, read), (True, read + unread)]:
             self.assertEqual(
                 [one for one in read + unread if inputs.may_read(one, reads_sources, "tests/kafka")], expected
