@@ -22,7 +22,7 @@ const INFERRED_COLUMNS_MAX: usize = 500;
 /// More lines before a header are no titles.
 const TITLES_MAX: usize = 8;
 /// Of those that are equally frequent the later one counts, because numbers may have commas.
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 
 /// The beginning of a file whose lines are records of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
