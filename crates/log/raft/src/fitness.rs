@@ -135,17 +135,18 @@ impl RaftCore {
         (1..voters.len()).contains(&others.len()) && !able.iter().any(could_lead)
     }
 
-    /// Whether this replica and the other voters without a fault are a majority, so that a slow commit is this node's fault.
-    /// While the voters change, a commit needs more than that.
+    /// Whether a slow commit is this node's fault. While the voters change, a commit needs more than one majority.
     fn has_fit_majority(&self) -> bool {
-        let is_changing = {
+        let behind = {
             let metrics = self.raft().metrics();
             let now = metrics.borrow_watched();
-            now.membership_config != now.committed_membership_config
+            if now.membership_config != now.committed_membership_config {
+                return false;
+            }
+            let behind = now.replication.iter().flatten().filter(|(_, matched)| **matched < now.last_applied);
+            BTreeSet::from_iter(behind.map(|(node, _)| NodeId(*node)))
         };
-        let voters = self.voters();
-        let fit = voters.iter().filter(|voter| voter.id == self.node.id || voter.node < Fitness::Slow);
-        !is_changing && voters.len() > 1 && 2 * fit.count() > voters.len()
+        rule::has_fit_majority(self.node.id, &self.voters(), &behind)
     }
 
     /// The voters in the order of the group's candidates, which spreads the groups of one node over all others.

@@ -260,6 +260,17 @@ fn a_node_that_loses_its_slow_shards_and_cannot_follow_is_slow() {
 }
 
 #[test]
+fn a_leader_is_not_blamed_for_an_outage_of_its_followers() {
+    let mut cluster = Cluster::of(3);
+    // The wait is measured until the followers count as down, and again when they return.
+    let outage = |id, sample: &mut Sample, elapsed: Duration| {
+        let is_measured = !(ms(1_250)..ms(10_000)).contains(&elapsed);
+        sample.commit_delay = (id == 0 && is_measured).then_some(elapsed);
+    };
+    assert_eq!(cluster.run(10, outage), [Fit; 3]);
+}
+
+#[test]
 fn overload_makes_no_node_slow() {
     assert_eq!(Cluster::of(3).run(60, committing([Some(3_000), Some(2_000), Some(900)])), [Fit; 3]);
     let hot_shard = committing([Some(3_000), Some(0), None]);

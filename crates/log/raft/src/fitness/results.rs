@@ -19,6 +19,8 @@ const FAILING_SAMPLES: u32 = 8;
 const SLOW_COMMIT_FROM: Duration = Duration::from_millis(750);
 /// Every sample must exceed this. It is lower, because a congested link delivers entries in bursts.
 const QUICK_COMMIT: Duration = Duration::from_millis(150);
+/// A wait that has gone unmeasured for this long was an outage of the followers, and says nothing about this node.
+const OUTAGE_FROM: Duration = Duration::from_secs(2);
 /// A node whose shards accept this much is busy, not slow.
 const BUSY_BYTES_PER_S: u64 = 8_000_000;
 
@@ -73,6 +75,10 @@ pub(super) struct Commits {
 impl Commits {
     /// Returns whether the shards of this node commit much more slowly than those of its peers.
     pub(super) fn examine(&mut self, me: NodeId, sample: &Sample, now: Instant) -> bool {
+        if sample.commit_delay >= Some(OUTAGE_FROM) && self.last_typical.is_some_and(|(at, _)| now - at >= OUTAGE_FROM)
+        {
+            self.delays = Delays::default();
+        }
         self.delays.record(sample.commit_delay, now);
         if sample.commit_delay.is_some() {
             self.last_typical = self.delays.typical().map(|typical| (now, typical));

@@ -3,6 +3,8 @@
 //! Holds: a leader hands over only to a strictly fitter voter. So one replica still leads if none is fit, and
 //! leadership cannot move in a circle while the conditions stay the same.
 
+use std::collections::BTreeSet;
+
 use thalweg_types::NodeId;
 
 use super::condition::Fitness;
@@ -43,6 +45,13 @@ pub(crate) fn successors(leader: Voter, voters: &[Voter]) -> Vec<NodeId> {
     better.into_iter().map(|voter| voter.id).collect()
 }
 
+/// Whether `leader` and the fit voters that hold all applied entries are a majority. Otherwise a commit has to wait for
+/// an unfit voter, or for one that is `behind` to catch up, which is not the leader's fault.
+pub(crate) fn has_fit_majority(leader: NodeId, voters: &[Voter], behind: &BTreeSet<NodeId>) -> bool {
+    let counts = |voter: &&Voter| voter.id == leader || (voter.node < Fitness::Slow && !behind.contains(&voter.id));
+    voters.len() > 1 && 2 * voters.iter().filter(counts).count() > voters.len()
+}
+
 /// Whether `leader` may hand over to `preferred` merely to balance the load.
 pub(crate) fn may_balance(leader: Voter, preferred: Voter) -> bool {
     preferred.node == Fitness::Fit && preferred.replica <= leader.replica
@@ -71,6 +80,15 @@ mod tests {
         assert_eq!(successors_of_first(&[Slow, Fit, RejectsClients]), [2]);
         assert_eq!(successors_of_first(&[Unsteady, Recovering, Fit]), [3]);
         assert_eq!(successors_of_first(&[Stopping, Down, DiskFull]), [3]);
+    }
+
+    #[test]
+    fn a_leader_is_not_judged_while_its_quorum_waits_for_a_follower_to_catch_up() {
+        let is_judged = |third, behind: &[u64]| {
+            let voters = [voter(1, Fit), voter(2, Fit), voter(3, third)];
+            has_fit_majority(NodeId(1), &voters, &behind.iter().copied().map(NodeId).collect())
+        };
+        assert_eq!([is_judged(Fit, &[2]), is_judged(Down, &[3]), is_judged(Down, &[2])], [true, true, false]);
     }
 
     #[test]
