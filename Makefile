@@ -60,7 +60,7 @@ help-all:
 	@$(DESCRIBED) | $(AS_TABLE)
 
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
-	@[ -d $(BIN) ] || echo 'The first build takes about ten minutes on two cores: RocksDB, then some 300 crates.'
+	@[ -d $(BIN) ] || echo 'The first build takes ten minutes or more on two cores: RocksDB, then some 300 crates.'
 	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
 	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
