@@ -128,6 +128,7 @@ pub(crate) fn check(root: &Path, defects: &[Defect]) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::process::{Command, Stdio};
 
     use super::*;
 
@@ -135,6 +136,21 @@ mod tests {
     fn every_defect_has_its_place_in_the_source() {
         let root = crate::build::root();
         check(&root, &load(&root).unwrap()).unwrap_or_else(|error| panic!("\n\n{error}"));
+    }
+
+    /// Building the copy takes too long for every change, but rustfmt shows whether a file still parses.
+    #[test]
+    fn every_defect_replaces_a_whole_expression() {
+        let (root, planted) = (crate::build::root(), tempfile::NamedTempFile::new().unwrap());
+        for defect in load(&root).unwrap() {
+            let text = std::fs::read_to_string(root.join(&defect.file)).unwrap();
+            std::fs::write(&planted, crate::source::plant(&text, &[&defect]).unwrap()).unwrap();
+            let mut rustfmt = Command::new("rustfmt");
+            rustfmt.args(["--edition", "2024"]).stdin(planted.reopen().unwrap()).stdout(Stdio::null());
+            let parsed = rustfmt.output().expect("rustfmt is installed");
+            let errors = String::from_utf8_lossy(&parsed.stderr);
+            assert!(parsed.status.success(), "the lines of {} must be whole expressions:\n{errors}", defect.name);
+        }
     }
 
     #[test]
