@@ -24,6 +24,7 @@ SOURCES = (
     "ARCHITECTURE.md",
     "README.md",
     "chaos/*.md",
+    "chaos/planted/defects/*",
     "docs/CONTRIBUTING.md",
     "docs/decisions/*",
     "docs/internals/*",
