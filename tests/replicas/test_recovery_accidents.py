@@ -102,6 +102,8 @@ def test_a_running_schedule_notices_at_once_that_records_were_lost():
 
 def lose_all_hosts_of_a_shard_that_has_left_a_node(day):
     """Returns that node, which is down, the shard as plans name it, and the data of its records."""
+    # A move to balance the load could leave another copy of the shard on a survivor.
+    day.nodes.insist("admin", "balancing", "pause")
     day.create("orders", shards=30)
     day.write("orders", 200)
     day.nodes.await_all_replicas()
