@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_catalog::Shard;
 use thalweg_checker::progress::{RECOVERY_MS, STALL_MS};
 use thalweg_raft::GroupStatus;
 use thalweg_storage::StorageError;
@@ -90,7 +91,13 @@ impl Director {
         let shard = image.catalog.shard(&stream(), probe.shard);
         !probe.via.is_some_and(|node| has(node, progress::makes_unready))
             && has_majority(image.catalog.controller_voters())
-            && shard.is_none_or(|shard| has_majority(&shard.replicas))
+            && shard.is_none_or(|shard| self.voters_of(shard).iter().all(|voters| has_majority(voters)))
+    }
+
+    fn voters_of(&self, shard: &Shard) -> Vec<Vec<NodeId>> {
+        let replicas = self.world.machines.iter().filter_map(|machine| machine.view()?.groups.get(shard.group));
+        let known = replicas.map(|replica| replica.status().borrow().voters.clone());
+        needed_majorities(&shard.replicas, shard.settled, known)
     }
 
     /// The groups whose term has risen since the last call.
@@ -111,6 +118,18 @@ impl Director {
     }
 }
 
+/// The sets of nodes of which a shard needs a majority. The catalog names the `wanted` voters as soon as a move is decided,
+/// but until the move `is_settled`, the shard still depends on the voters that are `known` to its replicas.
+fn needed_majorities(
+    wanted: &[NodeId],
+    is_settled: bool,
+    known: impl Iterator<Item = BTreeSet<NodeId>>,
+) -> Vec<Vec<NodeId>> {
+    // A new replica knows no voters yet.
+    let present = known.filter(|voters| !is_settled && !voters.is_empty()).map(Vec::from_iter);
+    std::iter::once(wanted.to_vec()).chain(present).collect()
+}
+
 /// This happens when the log's segment ends, on a disk that has no space for another one.
 fn is_out_of_room(machine: &Machine) -> bool {
     let log = machine.view().and_then(|view| view.log.known_group(*view.log.groups().first()?));
@@ -121,4 +140,17 @@ fn statuses(machine: &Machine) -> Vec<(GroupId, GroupStatus)> {
     let Some(view) = machine.view() else { return Vec::new() };
     let status = |group| Some((group, view.groups.get(group)?.status().borrow().clone()));
     view.log.groups().into_iter().filter_map(status).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_depends_on_its_old_voters_until_its_move_is_settled() {
+        let (old, wanted) = ([1, 2, 3].map(NodeId), [1, 4, 3].map(NodeId));
+        let known = || [BTreeSet::from(old), BTreeSet::new()].into_iter();
+        assert_eq!(needed_majorities(&wanted, false, known()), [wanted, old]);
+        assert_eq!(needed_majorities(&wanted, true, known()), [wanted]);
+    }
 }
