@@ -2,7 +2,7 @@
 //! while every node does.
 //!
 //! Holds: the fault begins only if the other nodes are a healthy majority of every group, and ends only when the
-//! [clients](crate::workload::lasting) have been served or have reported that they were not.
+//! [clients](crate::workload) have been served or have reported that they were not.
 
 use thalweg_types::{GroupId, NodeId};
 

@@ -9,7 +9,7 @@
 //!
 //! The lost nodes may have acknowledged records that no survivor has. If the shard accepted new records, it would give them
 //! the sequence numbers and offsets of those. So it is sealed first, and is then replaced like a shard that a
-//! [rollback](crate::rollback) has made stale. A shard without any replica continues with an empty log, so that the
+//! [rollback] has made stale. A shard without any replica continues with an empty log, so that the
 //! lineage of its stream stays complete.
 //!
 //! Holds: no record is deleted. A surviving replica stays a replica of its shard, or is [set aside](SetAsideReplica).

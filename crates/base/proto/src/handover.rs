@@ -4,7 +4,7 @@
 //! Instead, the body of the call yields an empty message, for which the decoder takes the real one from here.
 //!
 //! Holds: at most one message waits here, because tonic decodes all that it has before it reads more of the body. A service
-//! whose decoder has not [attached](Handover::attach) receives its messages in the ordinary way.
+//! whose decoder has not called `Handover::attach` receives its messages in the ordinary way.
 
 use std::sync::Arc;
 
