@@ -112,6 +112,8 @@ pub(super) struct Consumer {
     assignor: Option<Assignor>,
     presence: Presence,
     grants: BTreeMap<TopicPartition, Grant>,
+    /// Whether a part of its last report was ignored, because it came with an earlier epoch and may have been a late copy.
+    owes_report: bool,
     /// The epoch that it had at the last coordinator, if it was adopted.
     former_epoch: Option<i32>,
     heard: Instant,
@@ -167,7 +169,10 @@ impl Consumer {
             }
             false
         });
-        released.map(|(partition, _)| partition).collect()
+        let released = released.map(|(partition, _)| partition).collect();
+        self.owes_report =
+            owned.is_some_and(|owned| self.grants.iter().any(|(it, grant)| grant.is_confirmed != owned.contains(it)));
+        released
     }
 }
 
@@ -251,6 +256,10 @@ impl Consumers {
             Some(known) if beat.epoch != JOINING && known.presence == Presence::Restarting => {
                 return Err(Code::FencedEpoch.into());
             }
+            // Clients report their partitions only when they change, and after this error.
+            Some(known) if beat.epoch != JOINING && known.owes_report && beat.owned.is_none() => {
+                return Err(Code::CoordinatorNotAvailable.into());
+            }
             known => known.is_none(),
         };
         if is_new {
@@ -310,6 +319,7 @@ impl Consumers {
             assignor: None,
             presence: Presence::Active,
             grants: BTreeMap::new(),
+            owes_report: false,
             former_epoch,
             heard: now.at,
             owes_since: None,

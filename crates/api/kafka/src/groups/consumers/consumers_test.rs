@@ -237,6 +237,27 @@ fn a_new_coordinator_adopts_members_with_their_partitions() {
 }
 
 #[test]
+fn a_release_counts_although_the_member_reported_it_before_it_heard_of_the_withdrawal() {
+    let mut story = Story::new(6);
+    let [mut a, mut b] = ["a", "b"].map(Client::named);
+    story.settle([&mut a]);
+    story.beat(&mut b);
+    let withdrawal = story.send(&mut a);
+    a.receive(withdrawal);
+    // The new coordinator adopts `a` with all partitions and withdraws the same ones, but its answers are lost.
+    story.change_coordinator();
+    story.settle([&mut b]);
+    for _ in 0..2 {
+        a.reported = None;
+        story.send(&mut a).unwrap();
+        story.pass(GATHERING_MAX);
+    }
+    a.reported = None;
+    a.owned = a.assigned.clone();
+    assert_eq!(story.settle([&mut a, &mut b]), [3, 3]);
+}
+
+#[test]
 fn unclaimed_partitions_are_withheld_for_a_session_and_claimed_ones_are_not() {
     let (mut story, mut a, _) = pair();
     story.change_coordinator();

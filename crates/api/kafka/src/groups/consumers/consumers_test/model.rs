@@ -86,12 +86,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 2_000,
-        max_shrink_iters: 50_000,
-        rng_seed: prop::test_runner::RngSeed::Fixed(848),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig { cases: 2_000, max_shrink_iters: 50_000, ..ProptestConfig::default() })]
 
     /// A client that has had no answer for a session stops reading, as the protocol demands. Releasing a partition can
     /// take any time, and starting one takes less than a second.
