@@ -166,6 +166,10 @@ impl Seat {
         Seat { member, heard: now.at, waiting: None, adopted: None, memory, assignment_memory: None }
     }
 
+    fn session_end(&self, session_min: Duration) -> Instant {
+        self.heard + self.member.session.max(session_min)
+    }
+
     fn refuse(&mut self, code: Code) {
         match self.waiting.take() {
             Some(Waiting::Join(answer)) => drop(answer.send(Err(code.into()))),
@@ -401,6 +405,11 @@ impl Group {
     }
 
     /// Whether all members still work with the assignments of the last coordinator, so that none waits for another.
+    /// The probation of adopted members counts only while another member waits for them.
+    fn session_min(&self) -> Duration {
+        if self.is_all_adopted() { ADOPTED_SESSION } else { Duration::ZERO }
+    }
+
     fn is_all_adopted(&self) -> bool {
         self.seats.values().all(|seat| seat.adopted.is_some())
     }
@@ -443,9 +452,8 @@ impl Group {
         let is_late =
             matches!(self.phase, Phase::Joining { since, .. } | Phase::Syncing { since } if now.at >= since + longest);
         let before = self.seats.len();
-        let session_min = if self.is_all_adopted() { ADOPTED_SESSION } else { Duration::ZERO };
-        let is_alive = |seat: &Seat| now.at < seat.heard + seat.member.session.max(session_min);
-        self.seats.retain(|_, seat| seat.waiting.is_some() || !is_late && is_alive(seat));
+        let session_min = self.session_min();
+        self.seats.retain(|_, seat| seat.waiting.is_some() || !is_late && now.at < seat.session_end(session_min));
         if self.seats.len() < before {
             self.rebalance(now);
         }

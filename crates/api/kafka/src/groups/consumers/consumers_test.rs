@@ -377,6 +377,21 @@ fn after_a_seek_the_partitions_of_a_classic_member_are_withheld_for_its_session(
 }
 
 #[test]
+fn after_a_seek_an_adopted_classic_member_keeps_all_topics_for_a_whole_session() {
+    let mut story = Story::new(6);
+    story.change_coordinator();
+    story.pass(SESSION);
+    story.group.heartbeat(Identity { member: "classic", instance: None, generation: 100 }, story.now).unwrap();
+    story.group.follow_for_adopted([(&topic(), 1)]);
+    story.group.follow(|_| Some(2), |_| None);
+    let mut a = Client::named("a");
+    story.pass(SESSION - SECOND);
+    assert_eq!(story.settle([&mut a]), [0]);
+    story.pass(SECOND);
+    assert_eq!(story.settle([&mut a]), [6]);
+}
+
+#[test]
 fn a_dismissed_classic_member_that_leaves_frees_its_partitions_at_once() {
     let (mut story, mut a, mut b) = pair();
     let _joined = story.join_classic(topic());

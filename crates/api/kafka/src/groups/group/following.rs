@@ -21,6 +21,8 @@ pub(super) struct Dismissed {
     /// Until then, the members of the consumer protocol receive no partition of its topics.
     pub(super) until: Instant,
     pub(super) topics: BTreeSet<StreamName>,
+    /// If so, it may read any topic.
+    pub(super) was_adopted: bool,
     _memory: Reservation,
 }
 
@@ -72,11 +74,13 @@ impl Group {
     }
 
     pub(super) fn dismiss(&mut self) {
+        let session_min = self.session_min();
         for (id, mut seat) in std::mem::take(&mut self.seats) {
             seat.refuse(Code::UnknownMember);
-            let until = seat.heard + seat.member.session;
-            let topics = if seat.adopted.is_some() { BTreeSet::clone(&self.topics) } else { seat.member.topics };
-            self.dismissed.insert(id, Dismissed { until, topics, _memory: seat.memory });
+            let until = seat.session_end(session_min);
+            let was_adopted = seat.adopted.is_some();
+            self.dismissed
+                .insert(id, Dismissed { until, topics: seat.member.topics, was_adopted, _memory: seat.memory });
         }
         self.consumers.dismiss();
         self.collect_topics();

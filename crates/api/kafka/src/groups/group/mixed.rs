@@ -75,7 +75,7 @@ impl Group {
 
     fn yield_classic_topics(&mut self) {
         let seats = self.seats.values();
-        if seats.clone().any(|seat| seat.adopted.is_some()) {
+        if seats.clone().any(|seat| seat.adopted.is_some()) || self.dismissed.values().any(|it| it.was_adopted) {
             // An adopted member has not said what it reads.
             self.consumers.yield_topics(self.topics.iter());
         } else {
