@@ -43,7 +43,8 @@ impl Director {
             host.0 == node || replica.is_some_and(|replica| !replica.status().borrow().fenced)
         };
         let others_are_whole = shards.chain(controller).all(is_whole);
-        let has_lost_voter = self.voters_of_groups().iter().flatten().any(|voter| self.power[&voter.0] == Power::Gone);
+        let has_lost_voter =
+            self.voters_of_groups(|_| true).iter().flatten().any(|voter| self.power[&voter.0] == Power::Gone);
         others_are_whole && !has_lost_voter && !self.is_needed(node) && !self.needs_all_disks()
     }
 }

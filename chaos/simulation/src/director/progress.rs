@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_catalog::Shard;
 use thalweg_checker::progress::{RECOVERY_MS, STALL_MS};
 use thalweg_raft::GroupStatus;
 use thalweg_storage::StorageError;
@@ -91,13 +90,10 @@ impl Director {
         let shard = image.catalog.shard(&stream(), probe.shard);
         !probe.via.is_some_and(|node| has(node, progress::makes_unready))
             && has_majority(image.catalog.controller_voters())
-            && shard.is_none_or(|shard| self.voters_of(shard).iter().all(|voters| has_majority(voters)))
-    }
-
-    fn voters_of(&self, shard: &Shard) -> Vec<Vec<NodeId>> {
-        let replicas = self.world.machines.iter().filter_map(|machine| machine.view()?.groups.get(shard.group));
-        let known = replicas.map(|replica| replica.status().borrow().voters.clone());
-        needed_majorities(&shard.replicas, shard.settled, known)
+            && shard.is_none_or(|shard| {
+                let known = self.voters_of_groups(|group| group == shard.group);
+                needed_majorities(&shard.replicas, shard.settled, known).iter().all(|voters| has_majority(voters))
+            })
     }
 
     /// The groups whose term has risen since the last call.
@@ -120,13 +116,9 @@ impl Director {
 
 /// The sets of nodes of which a shard needs a majority. The catalog names the `wanted` voters as soon as a move is decided,
 /// but until the move `is_settled`, the shard still depends on the voters that are `known` to its replicas.
-fn needed_majorities(
-    wanted: &[NodeId],
-    is_settled: bool,
-    known: impl Iterator<Item = BTreeSet<NodeId>>,
-) -> Vec<Vec<NodeId>> {
+fn needed_majorities(wanted: &[NodeId], is_settled: bool, known: Vec<Vec<NodeId>>) -> Vec<Vec<NodeId>> {
     // A new replica knows no voters yet.
-    let present = known.filter(|voters| !is_settled && !voters.is_empty()).map(Vec::from_iter);
+    let present = known.into_iter().filter(|voters| !is_settled && !voters.is_empty());
     std::iter::once(wanted.to_vec()).chain(present).collect()
 }
 
@@ -136,7 +128,7 @@ fn is_out_of_room(machine: &Machine) -> bool {
     log.is_some_and(|log| matches!(log.admits(&[]), Err(StorageError::Full { .. })))
 }
 
-fn statuses(machine: &Machine) -> Vec<(GroupId, GroupStatus)> {
+pub(super) fn statuses(machine: &Machine) -> Vec<(GroupId, GroupStatus)> {
     let Some(view) = machine.view() else { return Vec::new() };
     let status = |group| Some((group, view.groups.get(group)?.status().borrow().clone()));
     view.log.groups().into_iter().filter_map(status).collect()
@@ -149,7 +141,7 @@ mod tests {
     #[test]
     fn a_shard_depends_on_its_old_voters_until_its_move_is_settled() {
         let (old, wanted) = ([1, 2, 3].map(NodeId), [1, 4, 3].map(NodeId));
-        let known = || [BTreeSet::from(old), BTreeSet::new()].into_iter();
+        let known = || vec![old.to_vec(), Vec::new()];
         assert_eq!(needed_majorities(&wanted, false, known()), [wanted, old]);
         assert_eq!(needed_majorities(&wanted, true, known()), [wanted]);
     }

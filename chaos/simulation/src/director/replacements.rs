@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use thalweg_types::NodeId;
+use thalweg_types::{GroupId, NodeId};
 
+use super::progress::statuses;
 use super::{Director, Power};
 use crate::faults::{Event, FaultKind};
-use crate::machine::View;
 use crate::workload::stream;
 
 impl Director {
@@ -51,7 +51,8 @@ impl Director {
 
     /// Whether a group would lose its majority without the node, because it has fewer than three voters.
     pub(super) fn is_needed(&self, node: u64) -> bool {
-        self.has_too_few_replicas(node) || self.voters_of_groups().iter().any(|voters| is_among_few(voters, node))
+        self.has_too_few_replicas(node)
+            || self.voters_of_groups(|_| true).iter().any(|voters| is_among_few(voters, node))
     }
 
     /// Whether the catalog gives a shard of this node fewer than three replicas, which it does while nodes are dead or
@@ -64,13 +65,10 @@ impl Director {
         })
     }
 
-    /// The voters of each group, as each of its running replicas sees them.
-    pub(super) fn voters_of_groups(&self) -> Vec<Vec<NodeId>> {
-        let of_node = |view: View| {
-            let groups = view.log.groups().into_iter().filter_map(move |group| view.groups.get(group));
-            groups.map(|group| Vec::from_iter(group.status().borrow().voters.iter().copied()))
-        };
-        self.world.machines.iter().filter_map(|machine| machine.view()).flat_map(of_node).collect()
+    /// The voters of each selected group, as each of its running replicas sees them.
+    pub(super) fn voters_of_groups(&self, is_selected: impl Fn(GroupId) -> bool) -> Vec<Vec<NodeId>> {
+        let replicas = self.world.machines.iter().flat_map(|machine| statuses(machine));
+        replicas.filter(|(group, _)| is_selected(*group)).map(|(_, status)| Vec::from_iter(status.voters)).collect()
     }
 }
 
