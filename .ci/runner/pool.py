@@ -148,6 +148,9 @@ def start(job: Job, logs: Path, scratch: Path) -> Running:
     # Another run of the same job may still be writing to the old file.
     path.unlink(missing_ok=True)
     log = path.open("a+b")
+    if job.alone:
+        # A build leaves gigabytes to be written. If that happens during a timed test, its nodes wait for their syncs.
+        os.sync()
     process = subprocess.Popen(
         job.arguments,
         cwd=job.folder,

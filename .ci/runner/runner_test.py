@@ -502,6 +502,12 @@ class Processes(WithFiles):
         self.assertEqual([outcome.interruption for outcome in outcomes], [Interruption.DEADLINE] * 3)
         self.assertFalse((self.folder / "b.log").exists())
 
+    def test_the_disks_are_flushed_before_a_job_that_runs_alone(self):
+        mark = self.folder / "flushed"
+        jobs = [shell("shared", f"test ! -e {mark}"), shell("timed", f"test -e {mark}", alone=True)]
+        with mock.patch.object(os, "sync", mark.touch):
+            self.assertEqual([outcome.passed for outcome in pool.run(jobs, self.folder)], [True, True])
+
     def test_a_job_that_hangs_is_killed(self):
         with mock.patch.object(pool, "CLEANUP_SECONDS", 0):
             [outcome] = pool.run([shell("hangs", "sleep 600", seconds_max=0)], self.folder)
