@@ -50,6 +50,14 @@ impl Stage {
             .await
             .map_err(|error| error.reason())
     }
+
+    /// The last checkpoint of a killed worker may be stored after the seek has begun, which rightly refuses that seek.
+    async fn seek_after_kill(&self, start: GroupStart) {
+        match self.seek(start).await {
+            Err(Some(Reason::InUse)) => self.seek(start).await.unwrap(),
+            first => first.unwrap(),
+        };
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,13 +116,13 @@ async fn resumes_where_it_was_moved(version: &str, options: &[&str]) {
     stage.cluster.client().streams().split(&stage.stream, ShardId(0), None).await.unwrap();
     stage.put(HashKey::MIN, "key", "skipped").await;
 
-    stage.seek(GroupStart::Latest).await.unwrap();
+    stage.seek_after_kill(GroupStart::Latest).await;
     stage.put(HashKey::MIN, "key", "last").await;
     worker = stage.workers.start(version, options).unwrap();
     assert_eq!(stage.workers.processed_by(&worker, 1).await.unwrap(), ["last"]);
     stage.workers.kill(&worker).await.unwrap();
 
-    stage.seek(GroupStart::TrimHorizon).await.unwrap();
+    stage.seek_after_kill(GroupStart::TrimHorizon).await;
     worker = stage.workers.start(version, options).unwrap();
     assert_eq!(stage.workers.processed_by(&worker, 3).await.unwrap(), ["first", "skipped", "last"]);
 }
