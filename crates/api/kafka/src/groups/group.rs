@@ -404,12 +404,12 @@ impl Group {
         }
     }
 
-    /// Whether all members still work with the assignments of the last coordinator, so that none waits for another.
     /// The probation of adopted members counts only while another member waits for them.
     fn session_min(&self) -> Duration {
         if self.is_all_adopted() { ADOPTED_SESSION } else { Duration::ZERO }
     }
 
+    /// Whether all members still work with the assignments of the last coordinator, so that none waits for another.
     fn is_all_adopted(&self) -> bool {
         self.seats.values().all(|seat| seat.adopted.is_some())
     }
