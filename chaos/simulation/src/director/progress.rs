@@ -62,7 +62,7 @@ impl Director {
             // A replica can declare that it lacks a key only once it exists, so it may win the first election of a new shard.
             let is_old = |group| self.progress.first_led_ms.get(&group).is_some_and(|since| now >= since + STALL_MS);
             let is_unfit = |group| fault.kind != FaultKind::OldKeyFile || (self.needs_key(group) && is_old(group));
-            let mut replicas = statuses(self.world.machine(fault.node)).into_iter();
+            let mut replicas = statuses(self.world.machine(fault.node), |_| true).into_iter();
             if let Some((group, _)) = replicas.find(|(group, status)| status.leading && is_unfit(*group)) {
                 violated("hand-over", format!("the node leads group {group}"));
             }
@@ -91,7 +91,7 @@ impl Director {
         !probe.via.is_some_and(|node| has(node, progress::makes_unready))
             && has_majority(image.catalog.controller_voters())
             && shard.is_none_or(|shard| {
-                let known = self.voters_of_groups(|group| group == shard.group);
+                let known = || self.voters_of_groups(|group| group == shard.group);
                 needed_majorities(&shard.replicas, shard.settled, known).iter().all(|voters| has_majority(voters))
             })
     }
@@ -100,7 +100,7 @@ impl Director {
     fn new_terms(&mut self) -> Vec<GroupId> {
         let now = self.now();
         let mut risen = Vec::new();
-        for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine)) {
+        for (group, status) in self.world.machines.iter().flat_map(|machine| statuses(machine, |_| true)) {
             if status.leading {
                 self.progress.terms.entry(group).or_insert(status.term);
                 self.progress.first_led_ms.entry(group).or_insert(now);
@@ -116,10 +116,13 @@ impl Director {
 
 /// The sets of nodes of which a shard needs a majority. The catalog names the `wanted` voters as soon as a move is decided,
 /// but until the move `is_settled`, the shard still depends on the voters that are `known` to its replicas.
-fn needed_majorities(wanted: &[NodeId], is_settled: bool, known: Vec<Vec<NodeId>>) -> Vec<Vec<NodeId>> {
-    // A new replica knows no voters yet.
-    let present = known.into_iter().filter(|voters| !is_settled && !voters.is_empty());
-    std::iter::once(wanted.to_vec()).chain(present).collect()
+fn needed_majorities(wanted: &[NodeId], is_settled: bool, known: impl Fn() -> Vec<Vec<NodeId>>) -> Vec<Vec<NodeId>> {
+    let mut needed = vec![wanted.to_vec()];
+    if !is_settled {
+        // A new replica knows no voters yet.
+        needed.extend(known().into_iter().filter(|voters| !voters.is_empty()));
+    }
+    needed
 }
 
 /// This happens when the log's segment ends, on a disk that has no space for another one.
@@ -128,10 +131,10 @@ fn is_out_of_room(machine: &Machine) -> bool {
     log.is_some_and(|log| matches!(log.admits(&[]), Err(StorageError::Full { .. })))
 }
 
-pub(super) fn statuses(machine: &Machine) -> Vec<(GroupId, GroupStatus)> {
+pub(super) fn statuses(machine: &Machine, is_selected: impl Fn(GroupId) -> bool) -> Vec<(GroupId, GroupStatus)> {
     let Some(view) = machine.view() else { return Vec::new() };
     let status = |group| Some((group, view.groups.get(group)?.status().borrow().clone()));
-    view.log.groups().into_iter().filter_map(status).collect()
+    view.log.groups().into_iter().filter(|group| is_selected(*group)).filter_map(status).collect()
 }
 
 #[cfg(test)]
@@ -142,7 +145,7 @@ mod tests {
     fn a_shard_depends_on_its_old_voters_until_its_move_is_settled() {
         let (old, wanted) = ([1, 2, 3].map(NodeId), [1, 4, 3].map(NodeId));
         let known = || vec![old.to_vec(), Vec::new()];
-        assert_eq!(needed_majorities(&wanted, false, known()), [wanted, old]);
-        assert_eq!(needed_majorities(&wanted, true, known()), [wanted]);
+        assert_eq!(needed_majorities(&wanted, false, known), [wanted, old]);
+        assert_eq!(needed_majorities(&wanted, true, known), [wanted]);
     }
 }

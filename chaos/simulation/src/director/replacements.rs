@@ -67,8 +67,8 @@ impl Director {
 
     /// The voters of each selected group, as each of its running replicas sees them.
     pub(super) fn voters_of_groups(&self, is_selected: impl Fn(GroupId) -> bool) -> Vec<Vec<NodeId>> {
-        let replicas = self.world.machines.iter().flat_map(|machine| statuses(machine));
-        replicas.filter(|(group, _)| is_selected(*group)).map(|(_, status)| Vec::from_iter(status.voters)).collect()
+        let replicas = self.world.machines.iter().flat_map(|machine| statuses(machine, &is_selected));
+        replicas.map(|(_, status)| Vec::from_iter(status.voters)).collect()
     }
 }
 
