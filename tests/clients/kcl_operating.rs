@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use client_tests::{KCL, KCL_PATIENCE, KclWorkers, Server};
+use serde_json::json;
 use thalweg_client::readers::{KclSeek, ReaderHealth, ReaderState};
+use thalweg_client::tables::Operation;
 use thalweg_client::{GroupStart, HashKey, Reason, Record, ShardId, StreamName};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
@@ -51,12 +53,18 @@ impl Stage {
             .map_err(|error| error.reason())
     }
 
-    /// The last checkpoint of a killed worker may be stored after the seek has begun, which rightly refuses that seek.
-    async fn seek_after_kill(&self, start: GroupStart) {
-        match self.seek(start).await {
-            Err(Some(Reason::InUse)) => self.seek(start).await.unwrap(),
-            first => first.unwrap(),
+    /// Kills a worker, and waits for the checkpoint or renewal that it had sent already. A seek would rightly take that
+    /// write for a sign of a running worker.
+    async fn kill_and_settle(&mut self, worker: &str) {
+        self.workers.kill(worker).await.unwrap();
+        let (tables, scan) = (self.cluster.client().tables(), json!({ "TableName": "billing" }));
+        let leases = async || tables.call_json(Operation::Scan, &scan).await.unwrap();
+        let is_quiet = async || {
+            let before = leases().await;
+            sleep(Duration::from_secs(2)).await;
+            (leases().await == before).then_some(())
         };
+        eventually("the leases no longer change", KCL_PATIENCE, is_quiet).await.unwrap();
     }
 }
 
@@ -112,17 +120,17 @@ async fn resumes_where_it_was_moved(version: &str, options: &[&str]) {
     stage.put(HashKey::MIN, "key", "first").await;
     let mut worker = stage.workers.start(version, options).unwrap();
     stage.workers.processed_by(&worker, 1).await.unwrap();
-    stage.workers.kill(&worker).await.unwrap();
+    stage.kill_and_settle(&worker).await;
     stage.cluster.client().streams().split(&stage.stream, ShardId(0), None).await.unwrap();
     stage.put(HashKey::MIN, "key", "skipped").await;
 
-    stage.seek_after_kill(GroupStart::Latest).await;
+    stage.seek(GroupStart::Latest).await.unwrap();
     stage.put(HashKey::MIN, "key", "last").await;
     worker = stage.workers.start(version, options).unwrap();
     assert_eq!(stage.workers.processed_by(&worker, 1).await.unwrap(), ["last"]);
-    stage.workers.kill(&worker).await.unwrap();
+    stage.kill_and_settle(&worker).await;
 
-    stage.seek_after_kill(GroupStart::TrimHorizon).await;
+    stage.seek(GroupStart::TrimHorizon).await.unwrap();
     worker = stage.workers.start(version, options).unwrap();
     assert_eq!(stage.workers.processed_by(&worker, 3).await.unwrap(), ["first", "skipped", "last"]);
 }
