@@ -25,6 +25,7 @@ SOURCES = (
     "README.md",
     "chaos/*.md",
     "chaos/planted/defects/*",
+    "chaos/simulation/recorded/open/*",
     "docs/CONTRIBUTING.md",
     "docs/decisions/*",
     "docs/internals/*",

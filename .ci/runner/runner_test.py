@@ -438,8 +438,9 @@ class Resumption(WithFiles):
 
     def test_a_file_is_an_input_unless_a_rule_excludes_it(self):
         read = ["Makefile", "docs/using/tests.md", "new/file", "tests/kafka/test_a.py", "tests/support/ports.py"]
+        read += ["chaos/simulation/recorded/1.json"]
         unread = ["crates/log/wal/src/lib.rs", "docs/internals/testing.md", "tests/sql/shop.py", "tests/kafka/a.rs"]
-        unread += ["packaging/image"]
+        unread += ["packaging/image", "chaos/simulation/recorded/open/1.json"]
         self.assertTrue(inputs.may_read("packaging/image", False, "tests/kubernetes"))
         for reads_sources, expected in [(False, read), (True, read + unread)]:
             self.assertEqual(
