@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_checker::progress::{RECOVERY_MS, STALL_MS};
 use thalweg_raft::GroupStatus;
-use thalweg_storage::StorageError;
+use thalweg_storage::{Health, StorageError};
 use thalweg_types::{GroupId, NodeId};
 
 use super::Director;
@@ -55,7 +55,7 @@ impl Director {
             }
         }
         self.progress.has_run_out_of_room |= self.world.machines.iter().any(|machine| is_out_of_room(machine));
-        if progress::affects_all(fault.kind) && !elections.is_empty() && !self.progress.has_run_out_of_room {
+        if !elections.is_empty() && self.is_alike_on_all_nodes(fault.kind) {
             violated("steady leaders", format!("elections in {elections:?}, although all nodes have the fault"));
         }
         if progress::requires_hand_over(fault.kind) && is_alone && lasted_ms > RECOVERY_MS {
@@ -67,6 +67,14 @@ impl Director {
                 violated("hand-over", format!("the node leads group {group}"));
             }
         }
+    }
+
+    /// Whether the fault still affects all nodes equally. A node that has reclaimed space rightly takes over from a full one.
+    fn is_alike_on_all_nodes(&self, kind: FaultKind) -> bool {
+        let mut machines = (1..=self.world.plan.nodes).map(|node| self.world.machine(node));
+        progress::affects_all(kind)
+            && !self.progress.has_run_out_of_room
+            && (kind != FaultKind::DiskFullAll || !machines.any(|machine| has_space(machine)))
     }
 
     /// The controller and the shard of the lease tables are never encrypted.
@@ -123,6 +131,10 @@ fn needed_majorities(wanted: &[NodeId], is_settled: bool, known: impl Fn() -> Ve
         needed.extend(known().into_iter().filter(|voters| !voters.is_empty()));
     }
     needed
+}
+
+fn has_space(machine: &Machine) -> bool {
+    machine.view().is_some_and(|view| matches!(*view.log.health().borrow(), Health::Ok))
 }
 
 /// This happens when the log's segment ends, on a disk that has no space for another one.
